@@ -13,14 +13,17 @@ mod fleet;
 
 mod act;
 mod campaign;
+mod databases;
 mod detect;
 mod detection;
 mod executor;
 mod footprint;
 mod limited;
+mod outage;
 mod regional;
 mod runtime;
 mod services;
+mod shared;
 mod support;
 mod switchover;
 mod years;
@@ -32,8 +35,22 @@ use anyhow::Result;
 use crate::detection::{PARTS, SummaryRow};
 
 /// The benchmarks that run if none is named.
-const BENCHES: [&str; 9] =
-    ["detect", "act", "executor", "regional", "switchover", "services", "limited", "years", "footprint"];
+const BENCHES: [&str; 12] = [
+    "detect",
+    "act",
+    "executor",
+    "regional",
+    "outage",
+    "switchover",
+    "databases",
+    "shared",
+    "services",
+    "limited",
+    "years",
+    "footprint",
+];
+/// The part of `runtime` that runs then too.
+const DEFAULT_PART: &str = "thousands";
 /// The name that selects all parts of `make bench-detect`.
 const DETECTION: &str = "detection";
 /// The name that selects the parts which measure the cost of running.
@@ -75,7 +92,9 @@ fn main() -> ExitCode {
             failed = true;
         }
     }
-    let is_selected = |group: &str, part: &str| arguments.iter().any(|argument| argument == group || argument == part);
+    let is_selected = |group: &str, part: &str| {
+        (arguments.is_empty() && part == DEFAULT_PART) || arguments.iter().any(|name| name == group || name == part)
+    };
     let builds = runtime::BUILD_PARTS.into_iter().filter(|part| is_selected(part, part));
     let costs = builds.chain(runtime::PARTS.into_iter().filter(|part| is_selected(RUNTIME, part)));
     let mut lines = Vec::new();
@@ -122,6 +141,9 @@ async fn run_bench(bench: &str) -> Result<()> {
         "act" => act::bench(rounds(24)).await,
         "executor" => executor::bench(rounds(7)).await,
         "regional" => regional::bench(rounds(5)).await,
+        "outage" => outage::bench(rounds(6)).await,
+        "databases" => databases::bench().await,
+        "shared" => shared::bench().await,
         "switchover" => switchover::bench(rounds(20)).await,
         "services" => services::bench().await,
         "limited" => limited::bench().await,

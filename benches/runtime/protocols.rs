@@ -1,7 +1,6 @@
-//! The CPU cost of TLS, DNS, PostgreSQL and Redis probes at a thousand a second, beside the checks that HAProxy and
+//! The CPU cost of TLS and DNS probes at a thousand a second, beside the checks that HAProxy and
 //! blackbox_exporter have for these protocols.
 
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,8 +18,6 @@ use crate::detection::cost::format_micros;
 use crate::detection::haproxy::Haproxy;
 use crate::fleet::process::Failoverd;
 use crate::fleet::servers::dns::Dns;
-use crate::fleet::servers::postgres::{PgOptions, Postgres};
-use crate::fleet::servers::redis::{Redis, RedisOptions};
 use crate::fleet::{START_TIMEOUT, eventually, http_client, port, scratch_dir};
 use crate::support::harness;
 use crate::support::stats::{ResultsTable, format_ratio};
@@ -57,7 +54,7 @@ struct Cost {
 pub async fn bench() -> Result<Vec<SummaryRow>> {
     // Building this client installs the TLS provider.
     drop(http_client());
-    Ok(vec![bench_tls().await?, bench_dns().await?, bench_postgres().await?, bench_redis().await?])
+    Ok(vec![bench_tls().await?, bench_dns().await?])
 }
 
 async fn bench_tls() -> Result<SummaryRow> {
@@ -96,45 +93,6 @@ async fn bench_dns() -> Result<SummaryRow> {
         reference_rate: PER_SECOND,
         max_ratio: 1.0,
         note: "HAProxy has no such check.",
-    })
-    .await
-}
-
-async fn bench_postgres() -> Result<SummaryRow> {
-    let settings = vec![("max_connections".to_owned(), (5 * PROBES).to_string())];
-    let server = Postgres::primary(PgOptions { settings, ..PgOptions::default() }).await?;
-    let dir = scratch_dir("postgres-url")?;
-    let url_file = dir.path().join("url");
-    std::fs::write(&url_file, server.url())?;
-    std::fs::set_permissions(&url_file, std::fs::Permissions::from_mode(0o600))?;
-    compare(Protocol {
-        name: "PostgreSQL",
-        port: server.port(),
-        probe: format!("postgres = {{ url = {{ file = \"{}\" }} }}", url_file.display()),
-        haproxy: Some(("option pgsql-check user postgres", String::new())),
-        blackbox: None,
-        // PostgreSQL starts a process for each connection, and does not keep up with more on two cores.
-        rate: PER_SECOND / 5,
-        reference_rate: PER_SECOND / 5,
-        max_ratio: 0.5,
-        note: "failoverd logs in and reads role, position and lag; HAProxy stops at the request for a password.",
-    })
-    .await
-}
-
-async fn bench_redis() -> Result<SummaryRow> {
-    let server = Redis::primary(RedisOptions::default()).await?;
-    let ping = r#"query_response: [{ send: PING }, { expect: '^\+PONG' }]"#;
-    compare(Protocol {
-        name: "Redis",
-        port: server.port(),
-        probe: format!("redis = {{ url = \"{}\" }}", server.url()),
-        haproxy: Some(("option redis-check", String::new())),
-        blackbox: Some(format!("prober: tcp, tcp: {{ preferred_ip_protocol: ip4, {ping} }}")),
-        rate: PER_SECOND,
-        reference_rate: PER_SECOND,
-        max_ratio: 0.5,
-        note: "failoverd also reads role and position; the others send PING.",
     })
     .await
 }
@@ -181,7 +139,7 @@ async fn measure(checker: &'static str, pid: i32, count: impl AsyncFn() -> Resul
 
 async fn measure_failoverd(protocol: &Protocol) -> Result<Cost> {
     let (dir, metrics) = (scratch_dir("protocol")?, format!("127.0.0.1:{}", port()?));
-    // The timeout outlasts the first logins, which all come at once. Repeating them would keep the server overloaded.
+    // The timeout outlasts the first handshakes, which all come at once. Repeating them would keep the server overloaded.
     let mut text = harness::common_config(dir.path(), "alert-only", &metrics);
     text += &format!("[defaults.probe]\ninterval = \"{}ms\"\ntimeout = \"9s\"\n", interval_ms(protocol.rate));
     text.extend((0..PROBES).map(|number| format!("[probes.p{number}]\n{}\n", protocol.probe)));
@@ -190,12 +148,7 @@ async fn measure_failoverd(protocol: &Protocol) -> Result<Cost> {
     let pinned = Failoverd::new(TASKSET).args(taskset_args(Core::Prober)).arg(harness::binary());
     let mut daemon = pinned.args(["run", "--config"]).arg(&config).start()?;
     daemon.wait_log(START_TIMEOUT, "watching").await?;
-    let successes = async || {
-        let text = http_client().get(format!("http://{metrics}/metrics")).send().await?.text().await?;
-        let attempts = text.lines().filter(|line| line.starts_with("failoverd_probe_attempts_total"));
-        Ok(attempts.filter_map(|line| line.split_once("result=\"up\"} ")?.1.parse::<u64>().ok()).sum())
-    };
-    measure("failoverd", daemon.pid(), successes).await
+    measure("failoverd", daemon.pid(), async || harness::successful_probes(&metrics).await).await
 }
 
 async fn measure_haproxy(protocol: &Protocol) -> Result<Option<Cost>> {

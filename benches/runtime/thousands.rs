@@ -40,6 +40,8 @@ const WHILE_WAITING: [&str; 10] = [
     "ack INCIDENT",
 ];
 const APPROVE: &str = "approve --region primary --yes";
+const EVENT_REPORT: &str = "report INCIDENT --event";
+const FAILOVER: &str = "failover --region primary --yes";
 /// The commands that are run once all services have failed over.
 const AFTERWARDS: [&str; 11] = [
     "status --all",
@@ -51,8 +53,8 @@ const AFTERWARDS: [&str; 11] = [
     "notices",
     "audit verify",
     "report INCIDENT",
-    "report INCIDENT --event",
-    "failover --region primary --yes",
+    EVENT_REPORT,
+    FAILOVER,
 ];
 const PAGES: [&str; 11] = [
     "/",
@@ -81,6 +83,12 @@ struct Measurements {
 }
 
 impl Measurements {
+    /// Returns NaN for a command that has failed.
+    fn time_of(&self, line: &str) -> f64 {
+        let time = self.requests.iter().find(|(name, _)| name == line).and_then(|(_, time)| time.as_ref().ok());
+        time.copied().unwrap_or(f64::NAN)
+    }
+
     fn request_time(&self) -> f64 {
         self.requests.iter().filter_map(|(_, time)| time.as_ref().ok()).sum()
     }
@@ -124,6 +132,8 @@ pub async fn bench() -> Result<Vec<SummaryRow>> {
     Ok(vec![
         working,
         row("time of all those", Measurements::request_time, format_seconds),
+        row(FAILOVER, |measured| measured.time_of(FAILOVER), format_seconds),
+        row(EVENT_REPORT, |measured| measured.time_of(EVENT_REPORT), format_seconds),
         row("start", |measured| measured.start, format_seconds),
         row("region lost until all are back", |measured| measured.outage, format_seconds),
         row("CPU time meanwhile", |measured| measured.outage_cpu, format_seconds),

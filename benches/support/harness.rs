@@ -89,6 +89,11 @@ impl Harness {
         }))
     }
 
+    /// See [`successful_probes`].
+    pub async fn successful_probes(&self) -> Result<u64> {
+        successful_probes(&format!("127.0.0.1:{}", self.metrics_port)).await
+    }
+
     /// Returns the number of journal writes so far and their total time in milliseconds.
     pub async fn journal_writes(&self) -> Result<(f64, f64)> {
         let url = format!("http://127.0.0.1:{}/metrics", self.metrics_port);
@@ -100,6 +105,13 @@ impl Harness {
         let seconds = value("failoverd_journal_append_seconds_sum")?;
         Ok((value("failoverd_journal_append_seconds_count")?, seconds * 1000.0))
     }
+}
+
+/// Returns the number of probe attempts that have succeeded, from the metrics at `address`.
+pub async fn successful_probes(address: &str) -> Result<u64> {
+    let text = crate::fleet::http_client().get(format!("http://{address}/metrics")).send().await?.text().await?;
+    let attempts = text.lines().filter(|line| line.starts_with("failoverd_probe_attempts_total"));
+    Ok(attempts.filter_map(|line| line.split_once("result=\"up\"} ")?.1.parse::<u64>().ok()).sum())
 }
 
 /// Returns the tables that every benchmark's configuration starts with.
