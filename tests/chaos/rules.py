@@ -52,6 +52,8 @@ class Referee:
         self.chosen: str | None = None
         self.had_database, self.database_lost_at = True, 0.0
         self.had_reason_at = -math.inf
+        # The time since which the daemon has not reached the database that the traffic leads to.
+        self.hidden_since = math.inf
         self.sample = self.take_sample()
 
     def record_traffic_by_hand(self, region: str) -> None:
@@ -92,6 +94,7 @@ class Referee:
         if self.had_database and not has_database:
             self.database_lost_at = now
         self.had_database = has_database
+        self.hidden_since = math.inf if world.is_visible(sample.primary) else min(self.hidden_since, now)
         if self.has_reason_to_stop():
             self.had_reason_at = now
 
@@ -185,6 +188,8 @@ class Referee:
         if self.sample.served_by:
             return None
         since = max(self.record.orders(self.service.name)[-1].at, self.database_lost_at - SERVED_WITHIN)
+        # A region that the daemon does not reach looks lost already.
+        since = min(since, self.hidden_since)
         related = self.world.unit(self.service) + self.service.after
         return since if all(self.record.last_paged(service.name) < since for service in related) else None
 
