@@ -6,17 +6,16 @@ use std::time::{Duration, Instant};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::client::{AgentAddress, CallError, call, sign_off};
-use super::protocol::Operation;
+use super::client::{AgentAddress, sign_off};
+use super::heartbeat::Heartbeat;
 use crate::sdk::clients::Clients;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::probe::causes::{CONNECTION, LOCAL, down, unknown};
-use crate::sdk::prober::classify::ProbeError;
-use crate::sdk::prober::{ProbeBuildError, ProbeContext, with_facts};
-use crate::sdk::traits::{AnyProbe, Probe};
+use crate::sdk::prober::{ProbeBuildError, ProbeContext};
+use crate::sdk::traits::AnyProbe;
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, Facts, HumanDuration, Observation};
+use kernel::model::{CauseKind, HumanDuration};
 
 const SIGN_OFF_ATTEMPTS: u32 = 10;
 const SIGN_OFF_INTERVAL: Duration = Duration::from_secs(2);
@@ -78,33 +77,6 @@ impl ProbeParameters for AgentProbe {
 
     fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
         let clients = Arc::clone(&context.clients.apis);
-        Ok(Box::new(Heartbeat { agent: self.address(), clients, timeout: context.timeout }))
-    }
-}
-
-struct Heartbeat {
-    agent: AgentAddress,
-    clients: Arc<Clients>,
-    timeout: Duration,
-}
-
-impl Probe for Heartbeat {
-    async fn attempt(&self) -> Observation {
-        let started = Instant::now();
-        // The runner ends the attempt at the timeout.
-        let deadline = started + self.timeout * 2;
-        match call(&self.clients, &self.agent, Operation::Heartbeat, deadline).await {
-            Ok(reply) => {
-                let mut facts = Facts::default();
-                if let Some(epoch) = reply.epoch {
-                    facts.set_epoch(epoch);
-                }
-                with_facts(Ok(()), facts, started.elapsed())
-            }
-            Err(CallError::Credentials(reason)) => ProbeError::local(CauseKind::LocalCredentials, reason).into(),
-            Err(CallError::Rejected(reason)) => ProbeError::local(CauseKind::LocalSettings, reason.to_string()).into(),
-            Err(CallError::Unreachable(reason)) => ProbeError::target(CauseKind::ConnectionRefused, reason).into(),
-            Err(CallError::NoResponse(reason)) => ProbeError::target(CauseKind::Protocol, reason).into(),
-        }
+        Ok(Box::new(Heartbeat::new(self.address(), clients, context.timeout)))
     }
 }

@@ -4,10 +4,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
-use kernel::model::{Epoch, Facts, Outputs, Role, Verified};
+use futures::future::join_all;
+use kernel::model::{CauseKind, Epoch, Facts, Health, Outputs, Role, Verified};
 use providers::ProbeKind;
 use providers::sdk::clients::{AlertOnly, LocalFiles};
-use providers::sdk::prober::{ProbeClients, ProbeContext};
+use providers::sdk::prober::{ProbeClients, ProbeContext, attempt};
+use providers::sdk::traits::AnyProbe;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -299,9 +301,21 @@ async fn agent_serves_each_listed_service_and_reports_its_epoch() -> Result<()> 
 
     let files = LocalFiles { stranded: None, vantage_tls: Some(fixture.certificates.files("dr")) };
     let clients = ProbeClients::system().with_apis(Arc::new(clients().with_local_files(files)));
-    let kind: ProbeKind = serde_json::from_value(json!({ "agent": address("shop") }))?;
-    let probe = kind.build(&ProbeContext::new(clients, WAIT_TIMEOUT))?.into();
-    assert_eq!(expect_facts(&probe).await.epoch(), Some(Epoch(9)));
+    let context = ProbeContext::new(clients, WAIT_TIMEOUT);
+    let probe = |service| -> Result<Arc<dyn AnyProbe>> {
+        let kind: ProbeKind = serde_json::from_value(json!({ "agent": address(service) }))?;
+        Ok(kind.build(&context)?.into())
+    };
+    assert_eq!(expect_facts(&probe("shop")?).await.epoch(), Some(Epoch(9)));
+
+    // Many more than the agent takes connections from one caller. The first sends the heartbeat that they share.
+    let services = std::iter::once("other").chain(std::iter::repeat_n("billing", 100));
+    let probes = services.map(probe).collect::<Result<Vec<_>>>()?;
+    for _ in 0..3 {
+        let observations = join_all(probes.iter().map(|probe| attempt(&**probe, WAIT_TIMEOUT))).await;
+        assert_eq!(observations[0].cause().map(|cause| cause.kind), Some(CauseKind::LocalSettings));
+        assert_eq!(observations[1..].iter().find(|observation| observation.health() != Health::Up), None);
+    }
     Ok(())
 }
 
