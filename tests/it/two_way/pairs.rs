@@ -32,6 +32,10 @@ async fn services_of_one_database_share_its_probe_and_move_together() -> Result<
     testbed.lose_active_region(Fault::Kill, drop).await?;
     let placements = testbed.client.status().await?.placements;
     assert_eq!(placements.iter().filter(|placement| placement.active.as_str() == REGIONS[1]).count(), 20);
+    let runs = testbed.client.runs().await?;
+    // The service that is first in line when the database follows again may look at it once more.
+    let reprotects = runs.iter().filter(|run| run.plan.as_str().contains("reprotect")).count();
+    assert!((1..=2).contains(&reprotects), "{reprotects}");
     Ok(())
 }
 

@@ -1,5 +1,6 @@
 //! Fences a region that has returned, and makes it a standby again.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
@@ -15,14 +16,16 @@ use crate::decide::regions::stored::{Direction, last_run_end, store_pending, wak
 use crate::decide::regions::target::time_for_rejoin;
 use crate::journal::state::run::StepState;
 use crate::journal::writer::nothing_depends_on;
-use crate::model::Step;
 use crate::model::response::service_roles::{PendingReason, PendingRegion};
 use crate::model::{
     AbortCause, Arguments, EffectKind, MonoTime, Now, Plan, Purpose, Requester, RunId, RunKind, ScenarioSettings, Truth,
 };
+use crate::model::{Repeat, Step, StepName};
+use crate::plan::edit::remove_steps;
 use crate::plan::router_check::insert_router_checks;
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
+use crate::run::parameters::ActionFacts;
 use crate::run::start::{NewRun, bind_plan, checks_of, start_plan};
 use crate::wording::endings::AbortReason;
 
@@ -36,9 +39,8 @@ const FIRST_BACKOFF: Duration = Duration::from_secs(5);
 pub(crate) fn restore_standby(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, next: Upkeep) {
     let pending = direction.pending(cx.journal.ledger()).cloned().unwrap_or_default();
     // The other services of a shared database wait until it follows. Their runs are for their compute and their steps.
-    if !direction.is_keeper(cx.inputs())
-        && (next == Upkeep::Fence || !Observed::new(cx.inputs(), now, direction).target_follows())
-    {
+    let is_keeper = direction.is_keeper(cx.inputs());
+    if !is_keeper && (next == Upkeep::Fence || !Observed::new(cx.inputs(), now, direction).target_follows()) {
         return;
     }
     if cx.journal.ledger().active_run_of(&direction.fence_lane()).is_some() {
@@ -67,15 +69,44 @@ pub(crate) fn restore_standby(cx: &mut RunContext<'_>, now: Now, direction: Dire
         if let Some(run) = stuck_reprotect(cx.inputs(), now, direction, &pending) {
             let reason = AbortReason::OtherStandbyFirst { region: &direction.pair.to }.to_string();
             nothing_depends_on(abandon(cx, now, &run, AbortCause::GaveWay { reason }));
-        } else if let Some(plan) = bind_plan(cx.settings, direction.pair.reprotect.as_ref(), &Arguments::new())
+        } else if let Some(mut plan) = bind_plan(cx.settings, direction.pair.reprotect.as_ref(), &Arguments::new())
             && let Ok(admitted) =
                 admit(cx.inputs(), now, Request::new(Occasion::AutomaticReprotect, direction.scenario))
         {
-            start_reprotect(cx, now, admitted, direction, pending, plan, Requester::Daemon);
+            if !is_keeper {
+                remove_database_steps(&mut plan, &cx.runs.facts);
+            }
+            if plan.steps.is_empty() {
+                let pending = PendingRegion { needs_run: false, ..pending };
+                nothing_depends_on(store_pending(&mut cx.decide_context(), now, direction, Some(pending)));
+            } else {
+                start_reprotect(cx, now, admitted, direction, pending, plan, Requester::Daemon);
+            }
         }
     } else if let Some(at) = fence_at.into_iter().chain(reprotect_at).min() {
         wake_at(&mut cx.decide_context(), direction, at);
     }
+}
+
+/// Removes the fences of a reprotect, and the steps that then rejoin the fenced servers. An optional database is the
+/// service's own, and keeps its steps.
+fn remove_database_steps(plan: &mut Plan, facts: &ActionFacts) {
+    let actions = || {
+        let steps = plan.steps.iter().filter(|step| step.terms.adjustment().is_none());
+        steps.filter_map(|step| Some((step, step.work.action()?)))
+    };
+    let (mut fences, mut servers) = (BTreeSet::new(), BTreeSet::new());
+    for (step, spec) in actions().filter(|(_, spec)| spec.effect == EffectKind::Fence) {
+        fences.insert(step.name.clone());
+        servers.extend(facts.touches(spec, &plan.parameters));
+    }
+    let rejoins = actions().filter(|(step, spec)| {
+        step.after.iter().all(|name| fences.contains(name))
+            && spec.repeat == Repeat::ByObservation
+            && !servers.is_disjoint(&facts.touches(spec, &plan.parameters))
+    });
+    let rejoins: BTreeSet<StepName> = rejoins.map(|(step, _)| step.name.clone()).collect();
+    remove_steps(plan, |step| fences.contains(&step.name) || rejoins.contains(&step.name));
 }
 
 /// Admits a fence or a resize, which may run beside the service's own run.
