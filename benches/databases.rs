@@ -137,7 +137,7 @@ async fn start_pgbouncer(dir: &Path, server_port: u16) -> Result<(Proc, u16)> {
     let config = format!(
         "[databases]\npostgres = host=127.0.0.1 port={server_port}\n[pgbouncer]\nlisten_addr = 127.0.0.1\n\
          listen_port = {port}\nunix_socket_dir =\nauth_type = scram-sha-256\nauth_file = users\n\
-         pool_mode = transaction\nmax_client_conn = {}\n",
+         pool_mode = transaction\nignore_startup_parameters = extra_float_digits\nmax_client_conn = {}\n",
         3 * PROBES
     );
     std::fs::write(home.join("pgbouncer.ini"), config)?;

@@ -7,7 +7,7 @@ use std::collections::HashSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use serde_json::json;
 
 use crate::fleet::child::{command, run};
@@ -94,7 +94,9 @@ async fn switch_by_patroni(rounds: usize) -> Result<Series> {
     let writers = Writers::start(writers::postgres, cluster.members.iter().map(Member::url).collect(), 0);
     let wait_for_writes = async || {
         let count = writers.acks().len();
-        wait_until(TIMEOUT, "writes", async || writers.acks().len() >= count + 100).await
+        wait_until(TIMEOUT, "writes to Patroni", async || writers.acks().len() >= count + 100)
+            .await
+            .context(cluster.log())
     };
     wait_for_writes().await?;
     for _ in 0..rounds {
