@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::maintenance::blocking_window;
 use crate::decide::new_side::is_dormant;
+use crate::decide::placement::advice::advise;
 use crate::model::{Alert, AlertKey, Facts, Importance, NoticeKind, Now, ProbeName, ScenarioSettings};
 use crate::notify::context::Emitter;
 use crate::notify::notifier::HangingCommits;
@@ -15,7 +16,7 @@ use crate::wording::{About, DaemonFact, OutageFact};
 
 /// A commit that has waited longer than this hangs.
 const MAX_COMMIT_WAIT: Duration = Duration::from_secs(3);
-/// The time for which commits must hang before the page, so that a standby may restart.
+/// The time for which commits must wait for a standby before the page, so that it may restart.
 const PAGE_AFTER: Duration = Duration::from_secs(10);
 /// The time without a hanging commit that ends the outage. Clients that give up and try again leave gaps.
 const CLEAR_AFTER: Duration = Duration::from_secs(10);
@@ -29,7 +30,8 @@ pub(super) fn track_hanging_commits(cx: &mut DecideContext<'_>, now: Now, index:
     if waited.is_some() && !detector.is_fenced() {
         let mut hanging = known.unwrap_or(HangingCommits { since: now.mono, seen: now.mono, is_reported: false });
         hanging.seen = now.mono;
-        if !hanging.is_reported && now.mono.since(hanging.since) >= PAGE_AFTER {
+        let is_due = now.mono.since(hanging.since) >= PAGE_AFTER || lacks_storage(cx.inputs(), probe);
+        if !hanging.is_reported && is_due {
             hanging.is_reported = page(cx, now, probe);
         }
         cx.notifier.hanging_commits.insert(probe.clone(), hanging);
@@ -74,9 +76,10 @@ fn page(cx: &mut DecideContext<'_>, now: Now, probe: &ProbeName) -> bool {
     let Some(ScenarioSettings { name, severity, service, .. }) = affected_scenario(cx.inputs(), probe).cloned() else {
         return false;
     };
-    let (reason, lacks_storage) = (&hang_cause(cx.inputs(), probe).to_string(), lacks_storage(cx.inputs(), probe));
-    let subject =
-        OutageFact::CannotWrite { reason, lacks_storage }.of(About { severity: &severity, name: service.as_str() });
+    let reason = &hang_cause(cx.inputs(), probe).to_string();
+    let moves = lacks_storage(cx.inputs(), probe).then(|| advise(cx.inputs(), now, &service));
+    let fact = OutageFact::CannotWrite { reason, moves: moves.as_ref() };
+    let subject = fact.of(About { severity: &severity, name: service.as_str() });
     let notice = cx.notice(now, NoticeKind::ProbeDown, Importance::Page, None, subject);
     let alert = Alert::firing(AlertKey::of_hanging_commits(probe));
     cx.effects.notify(notice.with_alert(alert).about_scenario(&name, &severity));

@@ -151,7 +151,8 @@ pub(crate) enum OutageFact<'a> {
     },
     CannotWrite {
         reason: &'a str,
-        lacks_storage: bool,
+        /// The other regions, if it is room that the primary lacks.
+        moves: Option<&'a Advice>,
     },
 }
 
@@ -171,10 +172,10 @@ impl OutageFact<'_> {
                 return Headline::new(format!("{about} may have got worse: {parts} cannot be observed now. {next}"));
             }
             Self::ConditionOver => return Headline::new(format!("{about} is over")),
-            Self::CannotWrite { reason, lacks_storage } => {
-                let remedy = match lacks_storage {
-                    true => "Make room there, or fail over",
-                    false => "Bring the standby back, or turn synchronous replication off on the primary",
+            Self::CannotWrite { reason, moves } => {
+                let remedy = match moves {
+                    Some(moves) => format!("Make room there, or fail over{moves}"),
+                    None => "Bring the standby back, or turn synchronous replication off on the primary".to_owned(),
                 };
                 return Headline::new(format!("{about} cannot write: {reason}. {remedy}"));
             }

@@ -115,7 +115,7 @@ fn about_outages(about: About<'_>) -> String {
         OldPrimaryReturned { active: standby, returned: probe },
         OnePrimary,
         LossUnderpredicted { predicted, measured },
-        CannotWrite { reason: "its disk is full", lacks_storage: true },
+        CannotWrite { reason: "its disk is full", moves: Some(advice) },
     ];
     let (west, loss, severity) = (&"west".into(), " This loses up to 2 s of writes.", about.severity);
     let (region, to) = (Some(region), Some(west));

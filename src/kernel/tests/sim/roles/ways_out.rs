@@ -436,3 +436,12 @@ fn operators_choice_takes_back_traffic_that_no_probe_shows() {
     sim.follow_advice("To stay in a");
     sim.expect(10, |sim| sim.world.serves(SHOP, A));
 }
+
+#[test]
+fn page_about_a_full_disk_has_the_command_that_moves_the_service() {
+    let mut sim = Simulation::new(Setup::default());
+    sim.world.full_disk = Some(A);
+    sim.expect(3, |sim| sim.pages("Make room there") == 1);
+    sim.obey_page();
+    sim.expect(30, |sim| sim.world.serves(SHOP, B));
+}

@@ -115,6 +115,8 @@ pub struct World {
     pub slow: Vec<&'static str>,
     /// The target of the record, if that is no region's.
     pub record_target: Option<&'static str>,
+    /// The region whose database reports commits that wait for room.
+    pub full_disk: Option<usize>,
     /// For each region, true if its application fails although its database may work.
     pub is_broken: Vec<bool>,
     /// True if a region's application runs only once it has grown.
@@ -167,6 +169,7 @@ impl World {
             unfinished: None,
             slow: Vec::new(),
             record_target: None,
+            full_disk: None,
             is_broken: vec![false; regions],
             has_pilot_lights: false,
             is_short_of_capacity: false,
@@ -411,9 +414,9 @@ impl World {
         if let Some(provider) = self.provider.filter(|_| kind == "db") {
             return self.ask_provider(provider, service, region);
         }
-        let facts = match kind {
+        let mut facts = match kind {
             "traffic" if self.hanging == Some("route") => {
-                return Observation::Unknown { cause: Cause::new(CauseKind::QueryFailed, "no response") };
+                return Observation::Unknown { cause: Cause::new(CauseKind::ControlPlane, "no response") };
             }
             "traffic" if self.record_target.is_some() => {
                 Facts { role: role(false), source: self.record_target.map(str::to_owned), ..Facts::default() }
@@ -442,6 +445,10 @@ impl World {
                 ..Facts::default()
             },
         };
+        if kind == "db" && self.full_disk == Some(region) {
+            facts.commits_hang = Some(Duration::from_secs(5));
+            facts.set_flag(Facts::STORAGE_FULL);
+        }
         Observation::Up { latency: Duration::from_millis(5), facts: Some(Box::new(facts)), degraded: None }
     }
 
