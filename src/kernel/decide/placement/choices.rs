@@ -88,11 +88,16 @@ fn obstacle(situation: &Situation, id: RegionId) -> Option<Obstacle> {
 }
 
 /// True if the region is of use only once the traffic has moved. When the active database is gone there is nobody to
-/// cut off, so a standby is promoted while the router recovers.
+/// cut off, so one standby is promoted while the router recovers.
 fn needs_router(situation: &Situation, id: RegionId) -> bool {
     let has_database_to_lose = matches!(situation[ACTIVE].database, Database::Writable | Database::Unspecified)
         || situation.is_fenced_by_daemon();
-    situation[id].traffic != Traffic::Unobserved && !situation.has_clients(id) && (id == ACTIVE || has_database_to_lose)
+    let is_other_promoted = situation
+        .current_move()
+        .is_some_and(|current| current.to != id && situation[current.to].database == Database::Writable);
+    situation[id].traffic != Traffic::Unobserved
+        && !situation.has_clients(id)
+        && (id == ACTIVE || has_database_to_lose || is_other_promoted)
 }
 
 fn is_stuck(situation: &Situation, id: RegionId) -> bool {

@@ -10,7 +10,7 @@ use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::check_lineage;
 use crate::model::broken_rule::Rule;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{Condition, Epoch, Health, MonoTime, Now, ProbeName, RegionName, Role};
+use crate::model::{CauseKind, Condition, Epoch, Health, MonoTime, Now, ProbeName, RegionName, Role};
 use crate::wording::placement::ForeignRecord;
 
 /// The time after a move for which a resolver may still return the former region.
@@ -257,10 +257,14 @@ impl<'a> Observed<'a> {
         self.sources().next().is_some() && self.sources().chain(managers).all(Detector::is_out_of_reach)
     }
 
-    /// Like [`Self::is_routing_unavailable`], for as many attempts as it takes a probe to fall.
+    /// True if the router has not answered for as many attempts as it takes a probe to fall. A probe that has never
+    /// worked shows that only by its cause, because it may just lack a permission.
     pub(crate) fn is_router_silent(self) -> bool {
-        let detector = self.traffic_probe(&self.direction.pair.to);
-        self.is_routing_unavailable() && detector.is_some_and(|detector| detector.health() == Some(Health::Unknown))
+        self.traffic_probe(&self.direction.pair.to).is_some_and(|probe| {
+            let cause = probe.latest.as_ref().and_then(|latest| latest.cause.as_ref());
+            probe.health() == Some(Health::Unknown)
+                && (self.is_routing_unavailable() || cause.is_some_and(|cause| cause.kind == CauseKind::ControlPlane))
+        })
     }
 
     /// True if the traffic probes of both regions have had no answer for as many attempts as it takes them to fall.

@@ -75,6 +75,21 @@ fn service_is_not_protected_while_its_router_is_silent() {
     let mut sim = Simulation::new(running());
     sim.world.hanging = Some("route");
     sim.expect(10, |sim| sim.reason() == Some(Reason::PlanNotReady));
+    sim.crash();
+    sim.run_for(30);
+    assert_eq!(sim.reason(), Some(Reason::PlanNotReady), "{}", sim.trace());
+}
+
+#[test]
+fn third_region_is_not_offered_while_the_promoted_one_waits_for_the_router() {
+    let mut sim = Simulation::new(Setup { regions: 3, ..running() });
+    sim.world.server_mut(SHOP, C).is_cut_off = true;
+    break_router(&mut sim, true);
+    sim.run_for(30);
+    sim.world.is_up[A] = false;
+    sim.expect(25, |sim| sim.world.is_writable(SHOP, B));
+    sim.run_for(300);
+    assert!(sim.pages("step route") > 0 && sim.pages("shop@c") == 0, "{}", sim.trace());
 }
 
 #[test]
