@@ -108,20 +108,21 @@ pub(crate) fn with_alternatives<'a>(inputs: Inputs<'_>, now: Now, run: &RunLedge
             (&assessment.situation, run.service.clone(), assessment.name(ACTIVE).clone());
         let to = situation.current_move()?.to;
         // Its application may need longer to start than its database.
-        let has_fuller_side = situation[ACTIVE].database == Database::Writable
+        let stay = choice(situation, ACTIVE);
+        let has_fuller_side = matches!(situation[ACTIVE].database, Database::Writable | Database::Fenced)
             && situation.has_clients(ACTIVE)
             && situation[to].lacks > Writes::WithinRpo
-            && choice(situation, ACTIVE).is_offered();
-        match choices(situation).first()? {
-            best if best.region == to && has_fuller_side && choice(situation, ACTIVE).loss <= best.loss => {
-                Some(ReasonToStay::ActiveHasMore { service, active })
-            }
-            best if best.region != ACTIVE || best.obstacle.is_some() => None,
-            _ if situation.serves(ACTIVE) => Some(ReasonToStay::ActiveServes { service, active }),
-            _ if choice(situation, to).obstacle == Some(Obstacle::Router) => {
-                Some(ReasonToStay::RouterFails { service, active })
-            }
-            _ => None,
+            && stay.is_offered()
+            && stay.loss <= choice(situation, to).loss;
+        let is_best = choices(situation).first() == Some(&stay) && stay.obstacle.is_none();
+        if is_best && situation.serves(ACTIVE) {
+            Some(ReasonToStay::ActiveServes { service, active })
+        } else if is_best && choice(situation, to).obstacle == Some(Obstacle::Router) {
+            Some(ReasonToStay::RouterFails { service, active })
+        } else if has_fuller_side && first_offer(inputs, now, &assessment) == Some(ACTIVE) {
+            Some(ReasonToStay::ActiveHasMore { service, active })
+        } else {
+            None
         }
     });
     Stop { reason, may_resume: false, commands: None, alternatives, reason_to_stay }

@@ -3,29 +3,27 @@
 use crate::detect::detector::Detector;
 use crate::detect::monitor::Monitor;
 use crate::journal::state::run::RunLedger;
-use crate::model::{Health, MonoTime, ReplicationEvidence, ReplicationPair, Role, ScenarioSettings};
+use crate::model::{Health, MonoTime, Now, ReplicationPair, Role, ScenarioSettings};
 
 /// True if a primary was down at `at` or since, and all of them work now.
 pub(crate) fn has_returned_since(monitor: &Monitor, scenario: &ScenarioSettings, at: MonoTime, now: MonoTime) -> bool {
-    has_returned(monitor, scenario, now, |_, primary| {
-        primary.last_bad.is_some() && (primary.health() != Some(Health::Up) || primary.since() > at)
-    })
+    has_returned(monitor, scenario, now, |_, primary| was_down_since(primary, at))
+}
+
+fn was_down_since(primary: &Detector, at: MonoTime) -> bool {
+    primary.last_bad.is_some() && (primary.health() != Some(Health::Up) || primary.since() > at)
 }
 
 /// True if a primary was down when the run started, and all of them work now.
-pub(crate) fn has_returned_during(
-    monitor: &Monitor,
-    scenario: &ScenarioSettings,
-    run: &RunLedger,
-    now: MonoTime,
-) -> bool {
-    has_returned(monitor, scenario, now, |pair, primary| {
-        let was_lost = |stored: &ReplicationEvidence| {
-            // A server that answered while it was down, as with a full disk, may pass only because of the fence.
-            let was_silent = stored.written.is_none_or(|(at, _)| Some(at) <= stored.down_since);
-            stored.down_since.is_some() && (was_silent || !primary.is_fenced())
+pub(crate) fn has_returned_during(monitor: &Monitor, scenario: &ScenarioSettings, run: &RunLedger, now: Now) -> bool {
+    has_returned(monitor, scenario, now.mono, |pair, primary| {
+        let Some(stored) = run.replication.iter().find(|stored| stored.standby == pair.standby) else {
+            // The run goes without this database.
+            return !primary.is_fenced() && was_down_since(primary, now.mono_of(run.started));
         };
-        run.replication.iter().filter(|stored| stored.standby == pair.standby).any(was_lost)
+        // A server that answered while it was down, as with a full disk, may pass only because of the fence.
+        let was_silent = stored.written.is_none_or(|(at, _)| Some(at) <= stored.down_since);
+        stored.down_since.is_some() && (was_silent || !primary.is_fenced())
     })
 }
 

@@ -109,7 +109,7 @@ impl Watch<'_> {
         // Who overrules a guard has been told what the old side has.
         run.purpose.allowed_loss().is_some()
             && !run.accepted.iter().any(|stop| stop.reason.is_loss())
-            && has_returned_during(inputs.monitor, direction.scenario, run, now.mono)
+            && has_returned_during(inputs.monitor, direction.scenario, run, now)
             && data_loss_hold(inputs.monitor, direction.scenario, now.mono, None).is_some()
     }
 
