@@ -2,11 +2,12 @@
 
 import re
 
-from record import Record
+from record import Period, Record
 from world import World
 
 # Alerts about single events and failed runs have no end to observe. They expire after a day.
 EXPIRING = re.compile(r"/\d{13}$|run/RUN-")
+LIMIT = re.compile("cool-down|failover limit|flapping")
 
 
 def unsaved_writes(world: World) -> list[str]:
@@ -24,8 +25,15 @@ def unsaved_writes(world: World) -> list[str]:
     return findings
 
 
+def unprotected_services(alert: Period) -> set[str]:
+    return set(alert.name.partition("/protection/")[2].split(",")) - {""}
+
+
 def open_pages(record: Record) -> list[str]:
     """The cool-down and flap damping outlast a history, and so do the pages about them."""
     lasting = [alert for alert in record.alerts if alert.end is None and not EXPIRING.search(alert.name)]
-    stale = [alert for alert in lasting if not re.search("cool-down|failover limit|flapping", alert.text + alert.details)]
+    at_limit = [alert for alert in lasting if LIMIT.search(alert.text + alert.details)]
+    # A page about several services stays open for any of them that has a page of its own about a limit.
+    limited = {service for alert in at_limit for service in unprotected_services(alert)}
+    stale = [alert for alert in lasting if alert not in at_limit and not limited & unprotected_services(alert)]
     return [f"open page: {alert.name}: {alert.text}" for alert in stale]

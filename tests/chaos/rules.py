@@ -11,6 +11,9 @@ from worlds.database import Reading
 
 # The time from the last reason for a move to its fence, as a share of the RTO.
 FENCE_DELAY = 1 / 3
+# MySQL and MariaDB hang on a full disk, and look for room once a minute.
+# https://dev.mysql.com/doc/refman/8.4/en/full-disk.html
+MYSQL_DISK_RETRY = 60
 
 
 def tolerated(rule: str, rto: float) -> float:
@@ -52,8 +55,8 @@ class Referee:
         self.chosen: str | None = None
         self.had_database, self.database_lost_at = True, 0.0
         self.had_reason_at = -math.inf
-        # The time since which the daemon has not reached the database that the traffic leads to.
-        self.hidden_since = math.inf
+        # The last period in which the daemon did not reach the database that the traffic leads to.
+        self.hidden_from, self.hidden_until = -math.inf, -math.inf
         self.sample = self.take_sample()
 
     def record_traffic_by_hand(self, region: str) -> None:
@@ -94,7 +97,10 @@ class Referee:
         if self.had_database and not has_database:
             self.database_lost_at = now
         self.had_database = has_database
-        self.hidden_since = math.inf if world.is_visible(sample.primary) else min(self.hidden_since, now)
+        if world.is_visible(sample.primary):
+            self.hidden_until = min(self.hidden_until, now)
+        elif self.hidden_until < math.inf:
+            self.hidden_from, self.hidden_until = now, math.inf
         if self.has_reason_to_stop():
             self.had_reason_at = now
 
@@ -179,9 +185,15 @@ class Referee:
         world, record, here = self.world, self.record, self.sample.primary
         if order.number in record.destroyed:
             return record.last_paged(self.service.name) > record.destroyed[order.number]
-        is_accepted = any("--allow-data-loss" in own.name and own.start > order.at for own in record.commands)
+        accepted = [own.start for own in record.commands if "--allow-data-loss" in own.name and own.start > order.at]
         can_serve = all(world.could_run(member, holder) for member in world.unit(self.service))
-        return is_accepted and not can_serve and not world.is_linked(holder, here)
+        is_cut_off = not can_serve and not world.is_linked(holder, here)
+        return any(is_cut_off or self.hung_on_full_disk(holder, at) for at in accepted)
+
+    def hung_on_full_disk(self, region: str, at: float) -> bool:
+        periods = [own for own in self.record.conditions if (own.name, own.text) == ("full-disk", region)]
+        is_full = any(own.start <= at <= (own.end or at) + MYSQL_DISK_RETRY for own in periods)
+        return is_full and any(database.kind == "mysql" for database in self.service.databases)
 
     def page_is_owed_since(self) -> float | None:
         """A page from before the outage does not count, nor one from before its database was lost too."""
@@ -189,7 +201,11 @@ class Referee:
             return None
         since = max(self.record.orders(self.service.name)[-1].at, self.database_lost_at - SERVED_WITHIN)
         # A region that the daemon does not reach looks lost already.
-        since = min(since, self.hidden_since)
+        if self.hidden_from <= since <= self.hidden_until:
+            since = self.hidden_from
+        # Who has started a failover since then knows.
+        if any(own.name.startswith(("approve", "failover")) and own.start > since for own in self.record.commands):
+            return None
         related = self.world.unit(self.service) + self.service.after
         return since if all(self.record.last_paged(service.name) < since for service in related) else None
 

@@ -57,8 +57,8 @@ class Mysql(Database):
         self.administer(region, "SET PERSIST super_read_only = 1", follow, "START REPLICA")
 
     def command(self, region: str) -> list[object]:
-        # As MySQL's systemd unit does, this restarts the server when it asks for that after a clone.
-        supervisor = 'export MYSQLD_PARENT_PID=$$; while "$@"; [ $? = 16 ]; do :; done'
+        # As MySQL's systemd unit does, this restarts the server after a clone (16) and after an abort (2).
+        supervisor = 'export MYSQLD_PARENT_PID=$$; while "$@"; s=$?; [ $s = 16 ] || [ $s = 2 ]; do :; done'
         return ["sh", "-c", supervisor, "sh", MYSQLD, f"--defaults-file={ROOT}/{region}.cnf"]
 
     def connect(self, region: str, is_admin: bool = False):
