@@ -48,15 +48,15 @@ pub async fn bench(rounds: usize) -> Result<()> {
     let mut target = Target::start(&ports).await?;
     let mut redis = Redis { port: redis_port, server: None };
     redis.start().await?;
-    let mut harness = Harness::start("alert-only", &configuration(tcp, http, redis_port)).await?;
     let reports = DownReports::default();
-    let watcher = harness.spawn_watcher(reports.clone(), |_| "failoverd").await?;
     let servers =
         [("tcp", Kind::Tcp, tcp_reference), ("http", Kind::Http, http_reference), ("redis", Kind::Tcp, redis_port)];
     let reference = Reference::start(&servers, TIMING, &reports).await?;
     let mut results = Results::new();
     for _ in 0..rounds {
-        harness.wait_until_healthy().await?;
+        // An incident that keeps coming back stays open for longer each time, so each round has a new daemon.
+        let harness = Harness::start("alert-only", &configuration(tcp, http, redis_port)).await?;
+        let watcher = harness.spawn_watcher(reports.clone(), |_| "failoverd").await?;
         reports.wait_for_count(0).await?;
         // Both checkers must have probed at least twice, so that their phases are known.
         tokio::time::sleep(2 * INTERVAL + random_duration(2 * INTERVAL)).await;
@@ -93,8 +93,8 @@ pub async fn bench(rounds: usize) -> Result<()> {
         }
         target.restart().await?;
         redis.start().await?;
+        watcher.abort();
     }
-    watcher.abort();
     print_results(&results, reference.name(), rounds);
     Ok(())
 }

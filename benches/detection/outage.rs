@@ -91,15 +91,15 @@ type Results = BTreeMap<String, Series>;
 async fn measure(outage: Outage, rounds: usize) -> Result<Results> {
     let ports = [port()?, port()?, port()?, port()?];
     let mut target = Target::start(&ports.map(|port| (Kind::Http, port))).await?;
-    let mut harness = Harness::start("alert-only", &configuration(ports[0], ports[1])).await?;
     let reports = DownReports::default();
     let label = |scenario: &str| if scenario == "eager" { WATCHER_FAST_LABEL } else { WATCHER_LABEL };
-    let watcher = harness.spawn_watcher(reports.clone(), label).await?;
     let _default_reference = Reference::start(&[("calm", Kind::Http, ports[2])], HAPROXY_DEFAULT, &reports).await?;
     let _fast_reference = Reference::start(&[("eager", Kind::Http, ports[3])], HAPROXY_FAST, &reports).await?;
     let mut results = Results::new();
     for _ in 0..rounds {
-        harness.wait_until_healthy().await?;
+        // An incident that keeps coming back stays open for longer each time, so each round has a new daemon.
+        let harness = Harness::start("alert-only", &configuration(ports[0], ports[1])).await?;
+        let watcher = harness.spawn_watcher(reports.clone(), label).await?;
         reports.wait_for_count(0).await?;
         // Randomize the phase of the outage relative to every checker.
         tokio::time::sleep(2 * INTERVAL + random_duration(2 * INTERVAL)).await;
@@ -117,9 +117,13 @@ async fn measure(outage: Outage, rounds: usize) -> Result<Results> {
                 .context("it was told before it was seen")?;
             results.entry(checker.to_owned()).or_default().push(millis_between(outage_start, verdict.unix_us));
         }
-        if outage == Outage::Kill { target.restart().await? } else { target.resume()? }
+        if outage == Outage::Kill {
+            target.restart().await?
+        } else {
+            target.resume()?
+        }
+        watcher.abort();
     }
-    watcher.abort();
     Ok(results)
 }
 
