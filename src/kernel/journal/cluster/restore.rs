@@ -57,10 +57,8 @@ impl Copies<'_> {
         let comes_first = |(name, records): (&VantageId, &u64)| {
             *records > local_records || (*records == local_records && name < local_id)
         };
-        // A registration with more records than the store cannot come from the snapshot.
-        let are_fresh = self.are_fresh() || self.said.values().all(|records| *records > end);
         local_records > end
-            && are_fresh
+            && self.are_fresh()
             && unreported_members(self.members, self.said).is_empty()
             && !self.said.iter().any(comes_first)
     }
@@ -100,17 +98,14 @@ mod tests {
     fn only_newest_copy_is_written_back() {
         let counts = [("a", 7), ("b", 9), ("c", 9)];
         let writes_back = |reported, local_id: &str, local_records, end| {
-            with_copies(reported, TTL, |copies| copies.should_write_back(&local_id.into(), local_records, end))
+            with_copies(reported, TTL * 3, |copies| copies.should_write_back(&local_id.into(), local_records, end))
         };
         assert!(writes_back(&counts, "b", 9, 3), "the first of those that have most");
         assert!(!writes_back(&counts, "c", 9, 3) && !writes_back(&counts, "a", 7, 3));
         assert!(!writes_back(&counts[..2], "b", 9, 3), "c may have more");
-        assert!(!writes_back(&counts, "b", 9, 7), "the card of a may be the snapshot's");
-        assert!(with_copies(&counts, TTL * 3, |copies| copies.should_write_back(&"b".into(), 9, 7)));
-        assert!(
-            !with_copies(&counts, TTL * 3, |copies| copies.should_write_back(&"b".into(), 9, 9)),
-            "nothing is missing"
-        );
+        assert!(!writes_back(&counts, "b", 9, 9), "nothing is missing");
+        // A snapshot from the middle of an earlier repair has registrations with more records than itself.
+        assert!(!with_copies(&counts, TTL, |copies| copies.should_write_back(&"b".into(), 9, 3)));
     }
 
     #[test]
