@@ -113,6 +113,10 @@ impl Daemon {
         self.attempt.iter_mut().for_each(|attempt| attempt.is_loss_accepted = false);
     }
 
+    pub fn has_tried(&self, region: usize) -> bool {
+        self.tried[region]
+    }
+
     pub fn is_moving(&self) -> bool {
         self.attempt.is_some()
     }

@@ -102,7 +102,8 @@ impl Search {
             state.broken = Some(FENCE);
         }
         let left_behind = before.sites[before.traffic].log.without(world.sites[world.traffic].log);
-        let could_have_stayed = before.is_writable(before.traffic) && before.works(before.traffic);
+        let could_have_stayed =
+            before.works(before.traffic) && matches!(before.sites[before.traffic].role, Role::Primary | Role::Fenced);
         if state.is_leaving_lost_region && could_have_stayed && left_behind.count() > 1 {
             state.broken = Some(RETURN);
         }
@@ -133,9 +134,11 @@ impl Search {
         if state.world.lacks(region) > 1 && has_cheaper && state.daemon.knows_every_region() {
             state.broken = Some(ADVICE);
         }
-        state.is_leaving_lost_region = !state.have_people_acted && !state.world.sites[state.world.traffic].is_up;
+        let is_lost = !state.world.sites[state.world.traffic].is_up;
         state.world.settle_on(region);
         state.daemon.obey(&mut state.world, region);
+        // A fenced side gets no second chance against the same target.
+        state.is_leaving_lost_region = is_lost && !state.have_people_acted && !state.daemon.has_tried(region);
         Some(())
     }
 

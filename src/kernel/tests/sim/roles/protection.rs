@@ -5,7 +5,7 @@ use failoverd_kernel::Command;
 use failoverd_kernel::model::{Decision, Importance, Mode, MonoTime, Now, WallTime};
 use failoverd_kernel::report::protection::{Announcer, Reason};
 
-use super::setup::{REGIONS, Setup};
+use super::setup::{REGIONS, Setup, Standby};
 use super::simulation::Simulation;
 use crate::trace::{Violation, ensure};
 
@@ -27,6 +27,11 @@ pub fn sample(sim: &mut Simulation) {
 fn check(sim: &Simulation, service: usize) -> Result<(), Violation> {
     // Only a readiness check sees an API that hangs, and the second daemon is not copied.
     if protected_region(sim, service).is_none() || sim.world.hanging.is_some() || sim.has_second_daemon() {
+        return Ok(());
+    }
+    // Nothing shows a broken application in a standby that has no check, and those that need the service wait for it.
+    let has_hidden_fault = sim.setup.standby == Standby::Unchecked && sim.world.is_broken.contains(&true);
+    if has_hidden_fault && sim.settings().services.get(service).is_some_and(|own| !own.after.is_empty()) {
         return Ok(());
     }
     let mut copy = sim.fork();
