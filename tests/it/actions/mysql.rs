@@ -15,6 +15,7 @@ use super::{
     expect_refused,
 };
 use crate::fleet::inject::proxy::Mode;
+use crate::fleet::inject::small_disk::SmallDisk;
 use crate::fleet::servers::mysql::{Mysql, PASSWORD, Product};
 use crate::fleet::{eventually, merged, scratch_dir, wait_until};
 use crate::probes::{build_probe, expect_facts};
@@ -123,6 +124,23 @@ async fn fence_despite_running_writes(primary: &mut Mysql, replica: &mut Mysql) 
     primary.sql("SET GLOBAL rpl_semi_sync_source_enabled = 0").await?;
     fence.compensate(&before).await?;
     primary.write(8).await
+}
+
+#[tokio::test]
+async fn mysql_is_fenced_without_room_for_a_temporary_table() -> Result<()> {
+    let [mut primary, _replica] = Mysql::pair(Product::Mysql84).await?;
+    primary.kill9();
+    let disk = SmallDisk::mount(&primary.data().join("#innodb_temp"), 4)?;
+    primary.start().await?;
+    primary.sql("SET GLOBAL read_only = 0").await?;
+    let mut holder = Conn::from_url(primary.app_url(true)).await?;
+    holder.query_drop("LOCK TABLES writes WRITE").await?;
+    disk.fill()?;
+    assert!(primary.sql("SELECT ID FROM information_schema.PROCESSLIST").await.is_err(), "there is room");
+    action("fence", json!({ "url": primary.url() })).run().await?;
+    assert!(holder.query_drop("INSERT INTO writes VALUES (1)").await.is_err());
+    assert!(primary.write(2).await.is_err());
+    Ok(())
 }
 
 async fn query_checks_and_changes(server: &Mysql) -> Result<()> {

@@ -68,8 +68,8 @@ impl TryAction for Query {
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         if let Some(query) = self.0.sessions_to_end() {
             let mut session = connect(context, &self.0.url, self.0.ca_file.as_deref()).await?;
-            let own = session.id();
-            kill(context, &mut session, query, own).await?;
+            let selected = session.query(query).await?;
+            kill(context, &mut session, &selected).await?;
             return Ok(Applied::Accepted { evidence: "the selected sessions were ended".into() });
         }
         if self.0.done_when.is_none() {

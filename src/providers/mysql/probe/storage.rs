@@ -4,6 +4,7 @@
 
 use crate::mysql::client::Session;
 use crate::mysql::client::error::ClientError;
+use crate::mysql::server::read_only::SESSIONS;
 
 /// A commit that has taken this many seconds, while no other has finished, is stuck.
 const MAX_COMMIT_SECONDS: u64 = 3;
@@ -18,9 +19,9 @@ pub(super) enum Storage {
     Full,
 }
 
-/// Reads the sessions. `information_schema.PROCESSLIST` would need a temporary table, and so room on the disk.
+/// Reads the sessions.
 pub(super) async fn inspect(session: &mut Session) -> Result<Storage, ClientError> {
-    let sessions = match session.query("SHOW PROCESSLIST").await {
+    let sessions = match session.query(SESSIONS).await {
         Err(ClientError::Server { .. }) => Vec::new(),
         result => result?,
     };

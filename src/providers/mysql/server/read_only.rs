@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::events::Events;
 use super::state::{SEMI_SYNC_SOURCE, State};
 use crate::mysql::client::error::ClientError;
+use crate::mysql::client::row::Row;
 use crate::mysql::client::{Flavor, Session};
 use crate::sdk::failure::{Failure, WriteFailure};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
@@ -13,10 +14,11 @@ use kernel::model::{Role, Verified};
 
 /// The time that running writes get to finish before their sessions are ended.
 const GRACE: Duration = Duration::from_millis(400);
-const CLIENT_SESSIONS: &str = "SELECT ID FROM information_schema.PROCESSLIST WHERE ID <> CONNECTION_ID() \
-    AND USER NOT IN ('system user', 'event_scheduler') AND COMMAND IN ('Query', 'Execute', 'Sleep', 'Prepare', 'Fetch')";
-const RUNNING_EVENTS: &str = "SELECT ID FROM information_schema.PROCESSLIST WHERE COMMAND = 'Connect' \
-    AND USER NOT IN ('system user', 'event_scheduler', 'unauthenticated user')";
+/// Lists the sessions. `information_schema.PROCESSLIST` would need a temporary table, and so room on the disk.
+pub(crate) const SESSIONS: &str = "SHOW PROCESSLIST";
+const SERVER_USERS: [&str; 3] = ["system user", "event_scheduler", "unauthenticated user"];
+const CLIENT_COMMANDS: &[&str] = &["Query", "Execute", "Sleep", "Prepare", "Fetch"];
+const EVENT_COMMANDS: &[&str] = &["Connect"];
 /// Select the switches that were not set by the server's options.
 const MYSQL_SET_BY_SQL: &str = "SELECT VARIABLE_NAME FROM performance_schema.variables_info \
     WHERE VARIABLE_NAME IN ('read_only', 'super_read_only') AND VARIABLE_SOURCE IN ('DYNAMIC', 'PERSISTED')";
@@ -57,16 +59,31 @@ pub(crate) async fn set(context: &ActionContext, session: &mut Session, state: &
     session.execute(context, &statements(state, true)).await?;
     if let Some(events) = Events::passing_the_fence(session).await? {
         events.suspend(context, session).await?;
-        kill(context, session, RUNNING_EVENTS, id).await?;
+        kill_by_command(context, session, EVENT_COMMANDS, id).await?;
     }
     Ok(())
 }
 
-/// Ends the sessions that `query` selects, but for `spared`.
-pub(crate) async fn kill(context: &ActionContext, session: &mut Session, query: &str, spared: u32) -> ActionResult<()> {
-    let rows = session.query(query).await?;
-    let ids: Vec<u64> = rows.iter().map(|row| row.number("id")).filter(|id| *id != u64::from(spared)).collect();
-    for id in ids {
+/// Ends the sessions of users that are in one of the states `commands`, but for `spared`.
+async fn kill_by_command(
+    context: &ActionContext,
+    session: &mut Session,
+    commands: &[&str],
+    spared: u32,
+) -> ActionResult<()> {
+    let mut rows = session.query(SESSIONS).await?;
+    rows.retain(|row| {
+        commands.contains(&row.text("command"))
+            && !SERVER_USERS.contains(&row.text("user"))
+            && row.number("id") != u64::from(spared)
+    });
+    kill(context, session, &rows).await
+}
+
+/// Ends the sessions in the column `id` of `rows`, but for this one.
+pub(crate) async fn kill(context: &ActionContext, session: &mut Session, rows: &[Row]) -> ActionResult<()> {
+    let own = u64::from(session.id());
+    for id in rows.iter().map(|row| row.number("id")).filter(|id| *id != own) {
         match session.execute(context, &format!("KILL CONNECTION {id}")).await {
             Err(ActionError::Write(WriteFailure(failure))) if CANNOT_KILL.contains(&failure.code.as_deref()) => {}
             result => result?,
@@ -85,7 +102,7 @@ async fn end_sessions(
     disabled: &mut Option<String>,
 ) -> ActionResult<Infallible> {
     loop {
-        kill(context, session, CLIENT_SESSIONS, spared).await?;
+        kill_by_command(context, session, CLIENT_COMMANDS, spared).await?;
         tokio::time::sleep(GRACE).await;
         let state = State::fetch(session).await?;
         let is_waiting =
