@@ -66,6 +66,15 @@ fn returned_regions_rejoin_on_the_evidence_of_switches_and_epochs() {
 }
 
 #[test]
+fn move_without_a_database_is_offered_only_if_it_could_help() {
+    let model = fixture("parts.toml");
+    let pages = |given, text| run_one(&model, given, &format!("pager is paged about {text}")).unwrap().passed;
+    assert!(pages("shop-redis-west is down; 1m: region east is down", "although"));
+    let same_database = "shop-mysql-west is down; 1m: shop-mysql-east is down";
+    assert!(pages(same_database, "blocked") && !pages(same_database, "although"));
+}
+
+#[test]
 fn roles_of_targets_follow_runs() {
     assert_passes(&path("src/simulation/tests/targets.test.toml"));
 }

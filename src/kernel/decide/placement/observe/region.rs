@@ -10,6 +10,7 @@ use crate::decide::placement::observe::standing::standing;
 use crate::decide::placement::observe::writes::{Measurement, measure};
 use crate::decide::placement::situation::{Database, Fitness, Region, Replication, Traffic};
 use crate::decide::regions::stored::{Direction, open_incident};
+use crate::detect::detector::Detector;
 use crate::journal::state::run::RunLedger;
 use crate::model::{Health, Now};
 use crate::plan::application::application_probes;
@@ -75,9 +76,20 @@ fn fitness(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Fitness {
         (None, None) => Fitness::ApplicationFails,
         // Its promotion lifts the fence that hides it from its probes.
         _ if is_target_cut_off(inputs, now, direction) => Fitness::ApplicationFails,
-        _ if !missing_databases(inputs, direction).is_empty() => Fitness::PartMissing,
+        _ if could_help_without_part(inputs, direction) => Fitness::PartMissing,
         _ => Fitness::Unfit,
     }
+}
+
+/// True if some databases are down in the direction's `to`, unless those are just the ones that `from` has lost: the
+/// move would then give up writes of the others, and restore nothing.
+fn could_help_without_part(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {
+    let missing = missing_databases(inputs, direction);
+    let is_up = |probe| inputs.monitor.detector(probe).and_then(Detector::health) == Some(Health::Up);
+    let pairs = direction.scenario.replication.iter();
+    let lost: Vec<_> = pairs.filter(|pair| !pair.primary.as_ref().is_some_and(is_up)).collect();
+    let restores_nothing = !lost.is_empty() && lost.iter().all(|pair| missing.contains(&pair.standby));
+    !missing.is_empty() && !restores_nothing
 }
 
 /// True if a fence of the direction's `to` would take the database from a service that has stayed there.
