@@ -92,7 +92,7 @@ fn open_incident(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, sce
     let extent = cx.monitor.extent(&scenario.when, now.mono);
     let mut objectives = incident_objectives(cx.inputs(), scenario);
     let id = cx.journal.ledger().next_incident(now.wall);
-    join_event(cx.decider, cx.journal.ledger(), now, &id, &scenario.severity, &mut objectives);
+    join_event(cx.inputs(), now, &id, scenario, &mut objectives);
     let entry = JournalEntry::IncidentOpened {
         incident: id.clone(),
         scenario: scenario.name.clone(),

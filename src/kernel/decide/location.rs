@@ -2,31 +2,36 @@
 //!
 //! After a failover, failures in the home region are not outages of the service, but failures in the new region are.
 
-use crate::decide::decider::Decider;
+use crate::decide::context::Inputs;
 use crate::journal::lookup::Grouping;
 use crate::journal::state::ledger::Ledger;
-use crate::model::{IncidentId, Now, Objectives, Settings, Severity};
+use crate::model::{IncidentId, Now, Objectives, ScenarioSettings, Settings};
 use crate::plan::target_region;
 use crate::report::view::MovedView;
 
-/// Assigns a new incident to the regional event that it joins, and to an alert of that event. The alert must be at least
-/// as severe, so that a worse incident still pages those who have seen the event.
+/// Assigns a new incident to the regional event that it joins, and to an alert of that event. It gets an alert of its
+/// own if it is more severe, or if it is a second outage, which nobody would look for behind the old page.
 pub(crate) fn join_event(
-    decider: &Decider,
-    ledger: &Ledger,
+    inputs: Inputs<'_>,
     now: Now,
     id: &IncidentId,
-    severity: &Severity,
+    scenario: &ScenarioSettings,
     objectives: &mut Objectives,
 ) {
+    let Inputs { decider, ledger, monitor, .. } = inputs;
     let Some(region) = &objectives.region else { return };
     let Some(event) = ledger.lookup().joinable(Grouping::Event, region, now.wall).next() else { return };
-    let is_as_severe = |alert: &&IncidentId| {
-        ledger.incidents.get(alert).is_some_and(|first| {
-            first.event_id() == event && decider.severity_rank(&first.severity) <= decider.severity_rank(severity)
+    let last_up = monitor.last_up_before_outage(&scenario.when, now.mono).map(|at| now.wall_of(at));
+    let covers = |alert: &&IncidentId| {
+        ledger.incidents.get(alert).zip(ledger.incidents.get(event)).is_some_and(|(first, of_event)| {
+            // Each alert covers twice the time of the one before, so a region that fails slowly pages only a few times.
+            let span = scenario.confirm_for.get().max(first.opened.since(of_event.opened));
+            first.event_id() == event
+                && decider.severity_rank(&first.severity) <= decider.severity_rank(&scenario.severity)
+                && last_up.is_none_or(|at| at.since(first.opened) <= span)
         })
     };
-    let alert = ledger.lookup().joinable(Grouping::Alert, region, now.wall).find(is_as_severe).unwrap_or(id);
+    let alert = ledger.lookup().joinable(Grouping::Alert, region, now.wall).find(covers).unwrap_or(id);
     (objectives.event, objectives.alert) = (Some(event.clone()), (alert != event).then(|| alert.clone()));
 }
 

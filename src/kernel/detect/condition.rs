@@ -74,6 +74,14 @@ impl Monitor {
             .min()
     }
 
+    /// Returns the last time at which this vantage saw all the condition's probes up that are down now.
+    pub(crate) fn last_up_before_outage(&self, condition: &Condition, now: MonoTime) -> Option<MonoTime> {
+        let probes = condition.down_probes();
+        let indexes = probes.iter().filter_map(|probe| self.index.get(probe));
+        let down = indexes.filter(|index| self.down_since(**index, now).is_some());
+        down.map(|index| self.detectors[*index].last_up).min()?
+    }
+
     /// Returns the fresh votes on the condition's probes, for the journal.
     pub(crate) fn evidence(&self, condition: &Condition, now: Now) -> Vec<VoteEvidence> {
         let mut evidence = Vec::new();

@@ -177,7 +177,7 @@ impl Incident {
         self.objectives.as_ref().and_then(|objectives| objectives.event.as_ref()).unwrap_or(&self.id)
     }
 
-    /// Returns the id of the incident whose alert this one shares: the first of its event that is at least as severe.
+    /// Returns the id of the incident whose alert this one shares: one of its event that is recent and at least as severe.
     pub(crate) fn alert_id(&self) -> &IncidentId {
         self.objectives.as_ref().and_then(|objectives| objectives.alert.as_ref()).unwrap_or_else(|| self.event_id())
     }

@@ -347,6 +347,24 @@ fn more_severe_service_joins_the_event_and_pages_again() {
 }
 
 #[test]
+fn service_that_still_worked_after_the_page_pages_again() {
+    let mut harness = Harness::settled(region_settings(|s| {
+        s.services.iter_mut().for_each(|service| service.after.clear());
+    }));
+    harness.fail_probes(&[MAIL]);
+    harness.run_for(60);
+    harness.fail_probes(&["auth"]);
+    // That is beyond `confirm_for` too, but within the time that the second alert covers.
+    harness.run_for(40);
+    harness.fail_probes(&["ship"]);
+    harness.run_for(15);
+    let alerts: Vec<_> =
+        harness.notices_of(NoticeKind::IncidentOpened).iter().map(|notice| notice.alert().key).collect();
+    assert!(alerts[1] != alerts[0] && alerts[2] == alerts[1], "{alerts:?}");
+    assert_eq!(requests(&harness).len(), 1, "it is still one event");
+}
+
+#[test]
 fn request_names_the_plans_that_are_not_ready() {
     let harness = asking(|_| {});
     let verdict = Readiness::NotReady { reason: "no quota".into() };
