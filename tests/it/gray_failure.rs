@@ -168,8 +168,9 @@ async fn backtest_finds_outage_in_recorded_history() -> Result<()> {
     fixture.wait_for_failover(&mut daemon).await?;
     // The replay samples at different times. Wait long enough that its last sample also falls within the outage.
     tokio::time::sleep(Duration::from_secs(1)).await;
-    fixture.app.restart().await?;
+    // Taken after the restart, this could be later than the daemon's last attempt, and so outside the history.
     let to = unix_now();
+    fixture.app.restart().await?;
     fixture.wait_for_probe(&mut daemon, "api", "it up again", |api| api.health == Health::Up).await?;
     ensure!(daemon.terminate(WAIT_TIMEOUT).await?.success(), "{}", daemon.stderr());
 
