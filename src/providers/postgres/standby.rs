@@ -52,8 +52,10 @@ pub(crate) async fn describe_blocker(session: &Session, deadline: Instant) -> Re
     ))
 }
 
-/// The interval between checks for sessions that block replay, and how long they continue after the promotion was
-/// requested.
+/// Most promotions end within a few of these, and clients wait meanwhile.
+const FIRST_POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The longest interval between checks for sessions that block replay, and how long they continue after the promotion
+/// was requested.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const TERMINATE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -69,7 +71,7 @@ pub(crate) async fn terminate_blockers(
     let poll_sql = format!("SELECT pg_is_in_recovery()::text, (SELECT count(*)::text FROM {REPLAY_BLOCKERS})");
     let statement =
         format!("SELECT count(*) FILTER (WHERE pg_terminate_backend(held.pid))::text FROM {REPLAY_BLOCKERS}");
-    let mut terminated = 0;
+    let (mut terminated, started) = (0, Instant::now());
     while Instant::now() + POLL_INTERVAL < deadline {
         let Ok(row) = session.query_row(&poll_sql, deadline).await else { break };
         let row: Vec<String> = row.into_iter().flatten().collect();
@@ -83,7 +85,9 @@ pub(crate) async fn terminate_blockers(
             }
             _ => {}
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        // A session that has yet to exit would be counted twice.
+        let is_early = terminated == 0 && started.elapsed() < POLL_INTERVAL * 2;
+        tokio::time::sleep(if is_early { FIRST_POLL_INTERVAL } else { POLL_INTERVAL }).await;
     }
     Ok(terminated)
 }
