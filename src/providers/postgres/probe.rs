@@ -106,18 +106,19 @@ impl Session {
     }
 
     async fn read_fork(&self, history: Option<&String>) -> Result<Option<Fork>, ProbeError> {
-        // Timeline 1 has no parent.
-        if history.is_some_and(|history| history == "1")
-            || optional_value(&self.client, timeline::CAN_READ_HISTORY_QUERY)
-                .await?
-                .is_none_or(|allowed| allowed != "true")
-        {
+        let has_parent = |number: &String| number != "1";
+        if !history.is_none_or(has_parent) {
             return Ok(None);
         }
-        let number = match history {
-            Some(history) => Some(history.clone()),
-            None => optional_value(&self.client, timeline::CONTROL_FILE_TIMELINE_QUERY).await?,
+        let number = async {
+            match history {
+                Some(history) => Ok(Some(history.clone())),
+                None => optional_value(&self.client, timeline::CONTROL_FILE_TIMELINE_QUERY).await,
+            }
         };
+        let (may_read, number) =
+            tokio::try_join!(optional_value(&self.client, timeline::CAN_READ_HISTORY_QUERY), number)?;
+        let number = number.filter(|number| has_parent(number) && may_read.as_deref() == Some("true"));
         let Some(number) = number.and_then(|number| u32::from_str_radix(&number, 16).ok()) else { return Ok(None) };
         let file = optional_value(&self.client, &timeline::history_query(number)).await?;
         Ok(file.and_then(|file| timeline::parse_fork(number, &file)))
@@ -212,9 +213,16 @@ impl Postgres {
     }
 
     /// Reads the role and lag, then runs the configured query.
+    ///
+    /// A standby that has lost its primary must not need more round trips than before: a distant one would time out
+    /// just when it is needed. So queries that do not depend on each other are sent together.
     async fn run_checks(&self, session: &Session) -> Result<Facts, ProbeError> {
         let mut facts = self.replication.read(&session.client).await?;
-        if facts.role == Some(Role::Replica) && facts.streaming == Some(false) && session.may_read_epoch {
+        // A held primary has no source, so its replication is never broken.
+        let may_be_held = facts.role == Some(Role::Replica)
+            && facts.streaming == Some(false)
+            && !facts.has_flag(Facts::REPLICATION_BROKEN);
+        if may_be_held && session.may_read_epoch {
             facts = match optional_value(&session.client, &HeldPrimary::query())
                 .await?
                 .as_deref()
@@ -226,15 +234,18 @@ impl Postgres {
             };
         }
         let cached = lock(&session.epoch).filter(|cached| cached.is_current(&facts, EPOCH_MAX_AGE));
-        let epoch = match cached {
-            Some(cached) => cached,
-            None => CachedEpoch::new(session.read_epoch().await?, &facts),
+        let epoch = async {
+            match cached {
+                Some(cached) => Ok(cached),
+                None => Ok(CachedEpoch::new(session.read_epoch().await?, &facts)),
+            }
         };
+        let fork =
+            async { if facts.offset.is_some() { session.cached_fork(facts.history.as_ref()).await } else { Ok(None) } };
+        let (epoch, fork) = tokio::try_join!(epoch, fork)?;
         lock(&session.epoch).insert(epoch).report(&mut facts);
         facts.cluster.clone_from(&session.cluster);
-        if facts.offset.is_some() {
-            facts.fork = session.cached_fork(facts.history.as_ref()).await?;
-        }
+        facts.fork = fork;
         if self.storage.is_due(&facts) {
             self.check_disk(&session.client).await?;
         }

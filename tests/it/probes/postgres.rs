@@ -1,10 +1,12 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use providers::scheduler::{ProbeRunner, ProbeSpec, RunnerEvent};
 use providers::sdk::prober::attempt;
 use serde_json::json;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -190,6 +192,64 @@ async fn standby_of_killed_primary_is_up_with_unknown_lag() -> Result<()> {
     primary.restart().await?;
     expect_facts(&on_primary).await;
     Ok(())
+}
+
+/// Returns the round trips of a probe's first attempt, from its login on.
+async fn count_round_trips(server: &Postgres) -> Result<usize> {
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let mut url = reqwest::Url::parse(&server.url())?;
+    let port = url.port().context("no port")?;
+    ensure!(url.set_port(Some(listener.local_addr()?.port())).is_ok());
+    let mut round_trips = 0;
+    let relay = async {
+        let (mut client, _) = listener.accept().await?;
+        let mut server = TcpStream::connect(("127.0.0.1", port)).await?;
+        let (mut request, mut response, mut is_answered) = ([0; 1 << 14], [0; 1 << 14], true);
+        loop {
+            tokio::select! {
+                biased;
+                length = client.read(&mut request) => {
+                    round_trips += usize::from(std::mem::take(&mut is_answered));
+                    server.write_all(&request[..length?]).await?;
+                }
+                length = server.read(&mut response) => {
+                    is_answered = true;
+                    client.write_all(&response[..length?]).await?;
+                }
+            }
+        }
+    };
+    let probe = build_probe(json!({ "postgres": { "url": url.as_str() } }));
+    tokio::select! {
+        result = relay => result,
+        _ = expect_facts(&probe) => Ok(round_trips),
+    }
+}
+
+/// Otherwise a distant standby would time out just when it is needed.
+#[tokio::test]
+async fn standby_needs_no_more_round_trips_without_its_primary() -> Result<()> {
+    let mut primary = Postgres::primary(PgOptions::default()).await?;
+    let standby = primary.standby(StandbyOptions::default()).await?;
+    let probe = build_probe(json!({ "postgres": { "url": standby.url() } }));
+    let wait_for_stream = async |is_streaming| {
+        eventually(LONG_TIMEOUT, "the stream's state", async || {
+            ensure!(expect_facts(&probe).await.streaming == Some(is_streaming));
+            Ok(())
+        })
+        .await
+    };
+    wait_for_stream(true).await?;
+    let before = count_round_trips(&standby).await?;
+    primary.kill9();
+    wait_for_stream(false).await?;
+    // For a moment in each attempt to reconnect, it has a receiver, whose name is asked for.
+    eventually(LONG_TIMEOUT, "as few round trips", async || {
+        let after = count_round_trips(&standby).await?;
+        ensure!(after <= before, "{after} instead of {before}");
+        Ok(())
+    })
+    .await
 }
 
 /// The age of the replica's last message distinguishes a primary that only failoverd cannot reach from one that is
