@@ -93,6 +93,7 @@ impl fmt::Display for MemberObstacle<'_> {
 #[derive(Clone, Debug)]
 pub(crate) enum Unfitness {
     NoSuchRegion(RegionName),
+    RunsIn(RegionName),
     Held(Hold),
 }
 
@@ -100,6 +101,7 @@ impl fmt::Display for Unfitness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoSuchRegion(region) => write!(f, "it cannot run in {region}"),
+            Self::RunsIn(region) => write!(f, "it already runs in {region}"),
             Self::Held(hold) => hold.fmt(f),
         }
     }

@@ -75,6 +75,20 @@ fn move_without_a_database_is_offered_only_if_it_could_help() {
 }
 
 #[test]
+fn services_on_one_database_choose_the_same_region() {
+    let model = fixture("unit.toml");
+    let holds = |given, expect| run_one(&model, given, expect).unwrap().passed;
+    let unfit = "shop-health-west is down; 30s: region east is down";
+    assert!(
+        holds(unfit, "plan billing-failover-east-to-west does not run") && holds(unfit, "all services run in north")
+    );
+    let returns_late =
+        "shop-health-west is down; region north is down; 30s: region east is down; 90s: region north is up";
+    assert!(holds(returns_late, "service billing runs in west"));
+    assert!(!holds(returns_late, "pager is paged about shop@north"));
+}
+
+#[test]
 fn roles_of_targets_follow_runs() {
     assert_passes(&path("src/simulation/tests/targets.test.toml"));
 }

@@ -55,7 +55,9 @@ pub(crate) fn choices(situation: &Situation) -> Vec<Choice> {
         let region = situation[choice.region];
         let hindrance = (!choice.is_offered(), choice.obstacle.is_some());
         // Beyond the RPO, the exact amount matters more than anything else.
-        let cost = (region.data, choice.loss, (choice.loss == Writes::BeyondRpo).then_some(region.rank));
+        let excess = (choice.loss.max(Writes::WithinRpo), (choice.loss == Writes::BeyondRpo).then_some(region.rank));
+        // Within the RPO, all services of a unit prefer the region in which all of them can serve.
+        let cost = (region.data, excess, region.leaves_member_down, choice.loss);
         let needs_promotion = !matches!(region.database, Database::Writable | Database::Fenced);
         let effort = (needs_promotion, !situation.has_clients(choice.region), region.rank);
         (hindrance, cost, region.standing, region.was_tried, effort)

@@ -12,6 +12,8 @@ use crate::wording::guards::Unfitness;
 #[derive(Debug, Default)]
 pub(crate) struct Members {
     pub(super) objections: Vec<MemberObjection>,
+    /// Those that could not serve from the target, whether or not they serve now.
+    pub(super) unfit: Vec<ServiceName>,
     /// The largest comes first. A database that all members use is left out, because each measures that itself.
     pub(super) losses: Vec<MemberLoss>,
 }

@@ -57,6 +57,8 @@ pub(crate) struct Region {
     pub(crate) lacks_of_members: Writes,
     /// True if another service of the unit would move there too, and could not serve.
     pub(crate) strands_member: bool,
+    /// The same, but also if that service is down already. That only makes other regions better.
+    pub(crate) leaves_member_down: bool,
     pub(crate) standing: Standing,
     /// True if the journal says that it has yet to become a standby.
     pub(crate) awaits_rejoin: bool,
@@ -316,6 +318,7 @@ impl Region {
             extra: Writes::None,
             lacks_of_members: Writes::None,
             strands_member: false,
+            leaves_member_down: false,
             standing: Standing::Current,
             awaits_rejoin: false,
             was_tried: false,

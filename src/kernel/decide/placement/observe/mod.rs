@@ -24,7 +24,7 @@ use self::fences::{fence_owner, is_source_cut_off};
 use self::region::observe_region;
 use self::run::{observe_run, router};
 use self::servers::Observed;
-use self::unit::{member_loss, member_objection};
+use self::unit::{leaves_member_down, member_loss, member_objection};
 use self::worsening::{is_refused, new_faults};
 use self::writes::Measurement;
 use crate::decide::approval::authorization::current_authorization;
@@ -102,6 +102,7 @@ pub(crate) fn assess<'a>(
     for direction in &directions {
         let (mut region, mut measurement) = observe_region(inputs, now, &directions, *direction);
         region.strands_member = member_objection(inputs, now, *direction).is_some();
+        region.leaves_member_down = leaves_member_down(inputs, now, *direction);
         if let Some(loss) = member_loss(inputs, now, *direction) {
             region.lacks_of_members = loss.class;
             measurement.lacks = measurement.lacks.max(loss.amount);

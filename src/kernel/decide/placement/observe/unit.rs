@@ -9,7 +9,7 @@ use crate::decide::guards::target::{StandbyApplication, fitness_guards};
 use crate::decide::placement::members::{MemberLoss, MemberObjection, Members};
 use crate::decide::placement::observe::region::observe_region;
 use crate::decide::placement::observe::servers::Observed;
-use crate::decide::placement::situation::Database;
+use crate::decide::placement::situation::{Database, Traffic};
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
 use crate::model::{Now, ServiceName};
 use crate::wording::guards::Unfitness;
@@ -21,6 +21,11 @@ pub(crate) fn member_objection(inputs: Inputs<'_>, now: Now, direction: Directio
             && (objection.is_veto || is_database_working(inputs, now, direction, &objection.service))
     };
     members(inputs, now, direction)?.objections.iter().find(applies).cloned()
+}
+
+/// True if another service of the unit could not serve from the direction's `to`, even if it is down already.
+pub(super) fn leaves_member_down(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    members(inputs, now, direction).is_some_and(|members| members.unfit.iter().any(|own| own != direction.service()))
 }
 
 /// Returns the most that the direction's `to` lacks of a database that only other services of the unit use.
@@ -66,13 +71,23 @@ fn members(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<Arc
 
 fn add_member(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, service: &ServiceName, members: &mut Members) {
     let directions = active_directions(inputs.settings, inputs, service);
-    let Some(first) = directions.first().filter(|first| first.pair.from == direction.pair.from) else { return };
+    let Some(first) = directions.first() else { return };
     let is_serving = open_incident(inputs, &directions).is_none() && has_working_source(inputs, now, *first);
     let mut object = |reason: Unfitness, is_veto: bool| {
+        members.unfit.push(service.clone());
         if is_veto || is_serving {
             members.objections.push(MemberObjection { service: service.clone(), reason, is_veto });
         }
     };
+    let home = &first.pair.from;
+    if *home != direction.pair.from {
+        // It has gone ahead. A move to yet another region would split the unit.
+        let has_clients = Observed::new(inputs, now, *first).traffic(home) == Traffic::Here;
+        if *home != direction.pair.to && is_serving && has_clients {
+            object(Unfitness::RunsIn(home.clone()), true);
+        }
+        return;
+    }
     let Some(own) = directions.iter().find(|own| own.pair.to == direction.pair.to) else {
         return object(Unfitness::NoSuchRegion(direction.pair.to.clone()), false);
     };
