@@ -137,6 +137,7 @@ class History:
         return (
             self.is_served()
             and not self.injector.due
+            and self.record.now() >= self.changed + timing.NOTICED_AFTER
             and not daemons.why_unprotected()
             and daemons.are_standbys_ready()
         )

@@ -17,7 +17,7 @@ from world import World
 
 # The time that the person needs to read a page, and to see whether a command has helped.
 READING, PATIENCE = 3, 10
-# Of one command, between two events.
+# Of one command, between two events. A try that is told to wait for a run does not count.
 MAX_TRIES = 3
 # A request has its command without backticks. A page that tells how to stop a slow run does not recommend that.
 COMMAND = re.compile(
@@ -101,6 +101,7 @@ class OnCall:
             for page in sorted(self.open.copy().values(), key=lambda page: -page.start):
                 line = self.answer(page) if now - page.start >= READING else None
                 if line and self.tries[line] < MAX_TRIES and now - self.tried_at.get(line, -PATIENCE) >= PATIENCE:
-                    self.tries[line] += 1
-                    self.tried_at[line] = self.run(line).end
+                    command = self.run(line)
+                    self.tries[line] += "Repeat the command when it has ended" not in command.text
+                    self.tried_at[line] = command.end
                     break
