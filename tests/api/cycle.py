@@ -64,7 +64,8 @@ def read_everything():
 
 
 def has_data(expression):
-    query = urlencode({"query": "last_over_time((" + re.sub(r"\$\w+", ".*", expression) + ")[10m:1s])"})
+    # The step is shorter than the interval of the scrapes, of which only one may fall into a run.
+    query = urlencode({"query": "last_over_time((" + re.sub(r"\$\w+", ".*", expression) + ")[10m:250ms])"})
     return json.loads(Browser().open(f"{prometheus}/api/v1/query?{query}").body)["data"]["result"]
 
 
