@@ -25,7 +25,10 @@ ports = {(name, region): next(PORTS) for name in SERVICES for region in ("east",
 
 
 def answer(request, body):
-    if request.command == "POST":
+    if (request.command, request.path) == ("POST", "/hold"):
+        # A whole run can fit between two scrapes, so this step holds one.
+        until("a scrape during a run", lambda: has_data("failoverd_service_run"))
+    elif request.command == "POST":
         (pages if request.path == "/pager" else notices).append(json.loads(body))
     return (503 if request.path.strip("/") in lost else 200), {}, "ok"
 
@@ -64,7 +67,7 @@ def read_everything():
 
 
 def has_data(expression):
-    # The step is shorter than the interval of the scrapes, of which only one may fall into a run.
+    # The step is shorter than the interval of the scrapes.
     query = urlencode({"query": "last_over_time((" + re.sub(r"\$\w+", ".*", expression) + ")[10m:250ms])"})
     return json.loads(Browser().open(f"{prometheus}/api/v1/query?{query}").body)["data"]["result"]
 
@@ -100,6 +103,10 @@ after = {json.dumps(["auth"] if name == "cart" else [])}
 health = "{web}/{{region}}"
 traffic.health_switch.name = "{name}-{{region}}"
 database.redis.url = {{ east = "redis://127.0.0.1:{ports[name, "east"]}", west = "redis://127.0.0.1:{ports[name, "west"]}" }}
+"""
+config += f"""[services.feed.steps.hold]
+stage = "afterwards"
+http.request = {{ url = "{web}/hold", method = "POST" }}
 """
 until("the standbys", lambda: are_standbys("west"))
 assert all(redis(name, "east", "set", "order", "1").strip() == "OK" for name in SERVICES)
