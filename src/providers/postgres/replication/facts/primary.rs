@@ -12,6 +12,10 @@ use kernel::model::{Facts, Role};
 const SENDER_STATES: &str =
     "to_json(ARRAY(SELECT json_build_object('state', state) FROM pg_stat_get_wal_senders())) AS senders";
 
+/// Starts the query for a primary that waits for a standby. Agents, also those of earlier releases, recognize a probe by
+/// its first three words, and let commits go on alone only after they have seen some.
+const PROBE_MARK: &str = "WITH followers AS (SELECT) ";
+
 /// The senders are read once. Otherwise a dying primary could report that commits wait, but for no standby.
 const SYNCHRONOUS_SENDERS: &str = "to_json(ARRAY(
       SELECT json_build_object('state', sender.state, 'sync_state', sync_state, 'name', application_name,
@@ -54,10 +58,11 @@ impl Extras {
 }
 
 pub(crate) fn query(extras: Extras) -> String {
-    let senders = if extras.synchronous_senders { SYNCHRONOUS_SENDERS } else { SENDER_STATES };
+    let (mark, senders) =
+        if extras.synchronous_senders { (PROBE_MARK, SYNCHRONOUS_SENDERS) } else { ("", SENDER_STATES) };
     let last_commit = if extras.last_commit { LAST_COMMIT } else { "" };
     format!(
-        "SELECT {}, pg_current_wal_lsn() AS position, pg_walfile_name(pg_current_wal_lsn()) AS file, \
+        "{mark}SELECT {}, pg_current_wal_lsn() AS position, pg_walfile_name(pg_current_wal_lsn()) AS file, \
          current_setting('default_transaction_read_only') AS read_only, \
          current_setting('synchronous_standby_names') AS standby_names, \
          current_setting('synchronous_commit') AS synchronous_commit, current_setting('{LEAVING}', true) AS leaving, \
@@ -133,6 +138,12 @@ fn indispensable(names: &str, mut senders: Vec<WalSender>) -> Vec<WalSender> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn query_for_a_synchronous_primary_starts_as_agents_expect() {
+        let extras = Extras::needed_for(&|name| (name == "standby_names").then_some("west"));
+        assert!(query(extras).starts_with("WITH followers AS"));
+    }
 
     fn facts_of(columns: &[(&str, &str)]) -> Facts {
         let row = |name: &str| columns.iter().find(|(column, _)| *column == name).map(|(_, value)| *value);
