@@ -55,11 +55,11 @@ fn hour_of_events() -> Vec<(Now, EngineEvent)> {
         for number in 0..PROBES {
             let started = MonoTime(1_000_000_000 + round * 2_000_000_000 + number * 100_000_000);
             let mono = started + Duration::from_millis(3);
-            let lag = Facts { lag: Some(Lag::default()), streaming: Some(true), ..Facts::default() };
+            let lag = ProbeFacts { lag: Some(Lag::default()), streaming: Some(true), ..ProbeFacts::default() };
             let facts = (number == 19).then(|| Box::new(lag));
-            let observation = Observation::Up { latency: Duration::from_millis(3), facts, degraded: None };
+            let observation = ProbeObservation::Up { latency: Duration::from_millis(3), facts, degraded: None };
             let now = Now { mono, wall: WallTime(1_767_571_200_000 + (mono.0 / 1_000_000) as i64) };
-            events.push((now, EngineEvent::Observed { probe: format!("probe-{number}").into(), started, observation }));
+            events.push((now, EngineEvent::Probed { probe: format!("probe-{number}").into(), started, observation }));
         }
     }
     events
@@ -84,7 +84,7 @@ fn time_hash_map(events: Vec<(Now, EngineEvent)>) -> Duration {
     let mut map: HashMap<ProbeName, MonoTime> = HashMap::new();
     let start = Instant::now();
     for (now, event) in events {
-        if let EngineEvent::Observed { probe, .. } = event {
+        if let EngineEvent::Probed { probe, .. } = event {
             black_box(map.insert(probe, now.mono));
         }
     }

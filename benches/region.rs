@@ -129,11 +129,11 @@ impl Region {
 
     fn schedule_probe(&mut self, probe: ProbeName, started: u64) {
         let observation = match self.is_down && probe.as_str() != "anchor" {
-            true => Observation::down(CauseKind::ConnectionRefused, "refused"),
-            false => Observation::up(Duration::from_millis(3)),
+            true => ProbeObservation::down(CauseKind::ConnectionRefused, "refused"),
+            false => ProbeObservation::up(Duration::from_millis(3)),
         };
         let started_at = MonoTime(started);
-        self.schedule(started + 3_000_000, EngineEvent::Observed { probe, started: started_at, observation });
+        self.schedule(started + 3_000_000, EngineEvent::Probed { probe, started: started_at, observation });
     }
 
     fn dispatch(&mut self, effects: Vec<EngineEffect>) {

@@ -20,7 +20,7 @@ use super::routes;
 use super::serve::{ConnectionLimits, TcpSource, UnixSource, serve};
 use super::{Client, ClientError, sample, socket};
 use crate::metrics::Metrics;
-use kernel::model::{CauseKind, Observation, RunId};
+use kernel::model::{CauseKind, ProbeObservation, RunId};
 use kernel::report::matrix::EvidenceView;
 use kernel::report::view::{IncidentView, Page, ReadinessRequested, ReadinessView, RunView, StatusView};
 use kernel::{Answer, Command, Refusal};
@@ -369,7 +369,7 @@ async fn health_endpoints_report_liveness_and_readiness() {
 /// Returns metrics with one sample recorded for each kind of event.
 fn populated_metrics() -> Metrics {
     let metrics = Metrics::new().expect("metrics");
-    metrics.probe_attempt(&"api".into(), &Observation::down(CauseKind::Timeout, ""), Duration::from_secs(1));
+    metrics.record_attempt(&"api".into(), &ProbeObservation::down(CauseKind::Timeout, ""), Duration::from_secs(1));
     metrics.run_ended(&"regional-outage".into(), kernel::model::RunResult::Done);
     metrics.step_ended("rds.promote_read_replica", "done", Duration::from_secs(100));
     metrics.journal_append(Duration::from_millis(2));

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kernel::journal::state::ledger::Ledger;
 use kernel::model::{
-    CallId, CallOutcome, CauseKind, JournalRecord, MonoTime, Notice, Now, Observation, ProbeName, ProbeSettings,
+    CallId, CallOutcome, CauseKind, JournalRecord, MonoTime, Notice, Now, ProbeName, ProbeObservation, ProbeSettings,
     Settings, StepCall, WallTime,
 };
 use kernel::plan::MAX_IN_FLIGHT;
@@ -20,7 +20,7 @@ pub(crate) const MIN_INTERVAL: Duration = Duration::from_millis(10);
 /// Everything outside the engine: the targets of probes and steps, the journal and the receivers.
 pub(crate) trait Environment {
     /// Returns the result and the duration of an attempt of the probe with this index in the settings.
-    fn attempt(&mut self, probe: usize, now: Now) -> (Observation, Duration);
+    fn attempt(&mut self, probe: usize, now: Now) -> (ProbeObservation, Duration);
 
     /// Returns the outcome and the duration of a call.
     fn call(&mut self, call: &StepCall, engine: &Engine, now: Now) -> (CallOutcome, Duration);
@@ -105,7 +105,7 @@ enum QueuedEvent {
     AttemptFinished {
         probe: usize,
         started: MonoTime,
-        observation: Observation,
+        observation: ProbeObservation,
     },
     CallCompleted(CallId, CallOutcome),
 }
@@ -245,7 +245,7 @@ impl Driver {
             QueuedEvent::AttemptFinished { probe, started, observation } => {
                 self.schedules[probe].in_flight -= 1;
                 let probe = self.schedules[probe].name.clone();
-                self.feed(EngineEvent::Observed { probe, started, observation }, environment);
+                self.feed(EngineEvent::Probed { probe, started, observation }, environment);
             }
             QueuedEvent::CallCompleted(call, outcome) => {
                 self.feed(EngineEvent::Outcome { call, outcome, blocker: None }, environment)

@@ -30,7 +30,7 @@ use kernel::model::{
 use kernel::report::protection::Protection;
 use kernel::report::view::{ConfigView, StatusView};
 use kernel::{Engine, EngineEffect, EngineEvent, Membership, OperatorCommand, StepDownReason};
-use providers::scheduler::RunnerEvent;
+use providers::scheduler::SchedulerEvent;
 use providers::sdk::traits::{AddressedNotice, JournalError};
 
 /// Above this many scenarios, the commands for the services of a region share their evaluations.
@@ -164,18 +164,18 @@ impl EngineDriver {
     }
 
     /// Handles a report of the probe runner. With `has_more`, it is evaluated together with the reports that follow.
-    pub(crate) fn on_probe_report(&mut self, event: RunnerEvent, has_more: bool) -> Result<(), JournalError> {
+    pub(crate) fn on_probe_report(&mut self, event: SchedulerEvent, has_more: bool) -> Result<(), JournalError> {
         for copy in self.adapters.attempts.copies_of(&event) {
             self.observe(copy, true)?;
         }
         self.observe(event, has_more)
     }
 
-    fn observe(&mut self, mut event: RunnerEvent, has_more: bool) -> Result<(), JournalError> {
+    fn observe(&mut self, mut event: SchedulerEvent, has_more: bool) -> Result<(), JournalError> {
         self.adapters.ever_up.review(&mut event, &self.engine.settings().probes);
         let now = self.now();
         let can_wait = match &event {
-            RunnerEvent::Report(report) => {
+            SchedulerEvent::Report(report) => {
                 if let Some(probe) = self.engine.settings().probes.get(report.index) {
                     let at = now.wall_of(self.clock.mono(report.started));
                     let elapsed = report.finished.saturating_duration_since(report.started);
@@ -183,7 +183,7 @@ impl EngineDriver {
                 }
                 has_more || self.pacing.is_batching(Instant::now())
             }
-            RunnerEvent::Stalled { lasted } => {
+            SchedulerEvent::Stalled { lasted } => {
                 tracing::warn!(?lasted, "the event loop stood still");
                 false
             }

@@ -35,7 +35,7 @@ use kernel::model::{AlertCause, Importance, Notice};
 use kernel::report::protection::Announcer;
 use kernel::report::view::FileEdit;
 use kernel::{EngineEvent, Refusal};
-use providers::scheduler::RunnerEvent;
+use providers::scheduler::SchedulerEvent;
 use providers::sdk::traits::JournalError;
 
 /// Maximum number of probe reports or call outcomes processed before other events get a turn.
@@ -53,7 +53,7 @@ pub(crate) struct Inputs {
     pub(crate) requests: mpsc::Receiver<Request>,
     pub(crate) readiness: mpsc::Receiver<Notice>,
     pub(crate) renewals: mpsc::Receiver<RenewalRequest>,
-    pub(crate) reports: mpsc::Receiver<RunnerEvent>,
+    pub(crate) reports: mpsc::Receiver<SchedulerEvent>,
 }
 
 /// The parts that the event loop calls. `start` assembles them.
@@ -91,7 +91,7 @@ enum LoopEvent {
     Request(Request),
     Readiness(Notice),
     Renewal(RenewalRequest),
-    Report(RunnerEvent),
+    Report(SchedulerEvent),
 }
 
 impl EventLoop {
@@ -221,7 +221,7 @@ impl EventLoop {
         self.outside_heartbeat.send_if_due(&status.receivers, self.driver.metrics());
         let changes = self.protection.update_each(self.driver.now(), &status.protection, |protection| {
             let usual = if self.driver.has_paged(protection) { Importance::Info } else { self.readiness.importance() };
-            self.readiness.importance_of(protection, self.driver.engine().settings(), &status).unwrap_or(usual)
+            self.readiness.importance_of(protection, self.driver.engine(), &status).unwrap_or(usual)
         });
         let has_changed = !changes.is_empty();
         let reminder = self.standby_reminder.update(self.driver.now(), &status.placements, self.readiness.importance());

@@ -11,11 +11,10 @@ use tokio::task::AbortHandle;
 
 use crate::store::crash;
 use kernel::journal::state::ledger::Ledger;
-use kernel::model::{Applied, Blocker, CallId, CallOutcome, Observed, Phase, StepCall, Verified};
-use providers::sdk::action::blocker::{take_blocker, with_blockers};
+use kernel::model::{Applied, Blocker, CallId, CallOutcome, Epoch, Observed, Phase, StepCall, Verified};
 use providers::sdk::action::progress::with_progress;
 use providers::sdk::clients::{Clients, with_urgency};
-use providers::sdk::traits::{ActionContext, AnyAction, Authority};
+use providers::sdk::traits::{ActionContext, AnyAction, Authority, CallState, Denied};
 
 /// Minimum interval between verification polls.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -50,6 +49,28 @@ struct RunningCall {
     abort: AbortHandle,
 }
 
+/// The store's authority, as it is issued for one call.
+struct CallAuthority {
+    store: Arc<dyn Authority>,
+    state: CallState,
+}
+
+impl CallAuthority {
+    fn issue(store: Arc<dyn Authority>) -> Arc<Self> {
+        Arc::new(Self { store, state: CallState::start() })
+    }
+}
+
+impl Authority for CallAuthority {
+    fn permit(&self, epoch: Epoch) -> Result<(), Denied> {
+        self.store.permit(epoch)
+    }
+
+    fn call_state(&self) -> Option<&CallState> {
+        Some(&self.state)
+    }
+}
+
 impl Executor {
     /// The channel is unbounded, but it receives only one outcome per call and rate-limited progress.
     pub(crate) fn new(
@@ -70,17 +91,17 @@ impl Executor {
     /// Starts a call.
     pub(crate) fn start(&mut self, call: StepCall) {
         let (id, phase, is_local_work) = (call.call, call.phase, call.spec.works);
-        let (clients, authority) = (Arc::clone(&self.clients), Arc::clone(&self.authority));
+        let (clients, authority) = (Arc::clone(&self.clients), CallAuthority::issue(Arc::clone(&self.authority)));
         tracing::debug!(run = %call.run, step = %call.step, ?phase, attempt = call.attempt, "call");
         let results = self.results.clone();
         let progress = move |evidence, blocker| {
             let outcome = CallOutcome::Progress { evidence };
             let _disconnected = results.send(CallResult { call: id, outcome, blocker });
         };
-        let task = tokio::spawn(with_urgency(
-            call.urgency,
-            with_blockers(async move { (execute(call, clients, authority, progress).await, take_blocker()) }),
-        ));
+        let task = tokio::spawn(with_urgency(call.urgency, async move {
+            let outcome = execute(call, clients, Arc::clone(&authority), progress).await;
+            (outcome, authority.state.take_blocker())
+        }));
         let abort = task.abort_handle();
         self.running.insert(id, RunningCall { phase, is_local_work, abort });
         let results = self.results.clone();
@@ -146,7 +167,7 @@ fn unknown_outcome(phase: Phase, reason: &str) -> CallOutcome {
 async fn execute(
     call: StepCall,
     clients: Arc<Clients>,
-    authority: Arc<dyn Authority>,
+    authority: Arc<CallAuthority>,
     progress: impl Fn(String, Option<Blocker>) + Send + 'static,
 ) -> CallOutcome {
     let action = match providers::registry::build(&call.spec, &clients) {
@@ -161,7 +182,7 @@ async fn execute(
         epoch: call.epoch,
         attempt: call.attempt,
         deadline,
-        authority,
+        authority: authority.clone(),
     };
     // An undo, or the step after a skipped job, must not overlap with that job. The wait leaves the call half its time.
     if let Some(jobs) = clients.jobs()
@@ -173,7 +194,7 @@ async fn execute(
         Phase::Verify => CallOutcome::Verified(verify(action.as_ref(), &context, call.estimate, progress).await),
         phase => {
             let attempt = with_progress(
-                move |evidence| progress(evidence, take_blocker()),
+                move |evidence| progress(evidence, authority.state.take_blocker()),
                 call_once(action.as_ref(), &context, &call),
             );
             match tokio::time::timeout_at(deadline.into(), attempt).await {
@@ -222,7 +243,8 @@ async fn verify(
             Ok(Verified::NotYet { evidence })
                 if has_evidence && evidence.ends_with("in time") && context.remaining() < LAST_CHECK_MARGIN => {}
             Ok(Verified::NotYet { evidence }) => {
-                (last_evidence, has_evidence, blocker) = (evidence, true, take_blocker())
+                (last_evidence, has_evidence) = (evidence, true);
+                blocker = context.authority.call_state().and_then(CallState::take_blocker);
             }
             Ok(verified) => return verified,
             Err(_) => return Verified::NotYet { evidence: last_evidence },
@@ -277,8 +299,7 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use kernel::model::Epoch;
-    use providers::sdk::traits::{Action, Denied};
+    use providers::sdk::traits::Action;
 
     const SECOND: Duration = Duration::from_secs(1);
 
@@ -334,6 +355,54 @@ mod tests {
         fn permit(&self, _: Epoch) -> Result<(), Denied> {
             Ok(())
         }
+    }
+
+    struct DenyAll;
+
+    impl Authority for DenyAll {
+        fn permit(&self, _: Epoch) -> Result<(), Denied> {
+            Err(Denied::LeaseOver)
+        }
+    }
+
+    /// Sets a health switch once under each epoch, through one executor.
+    async fn set_switch(authority: Arc<dyn Authority>, epochs: &[u64]) -> Vec<CallResult> {
+        let directory = tempfile::tempdir().unwrap();
+        let set = serde_json::json!({"name": "east", "on": true, "directory": directory.path()});
+        let action: providers::ActionConfig =
+            serde_json::from_value(serde_json::json!({"health_switch": {"set": set}})).unwrap();
+        let (mut executor, mut receiver) = Executor::new(Arc::new(Clients::new(&Default::default())), authority);
+        let mut results = Vec::new();
+        for &epoch in epochs {
+            executor.start(StepCall {
+                call: CallId(epoch),
+                run: "run".into(),
+                step: "step".into(),
+                attempt: 1,
+                epoch: Epoch(epoch),
+                phase: Phase::Apply,
+                spec: action.to_spec().unwrap(),
+                before: Value::Null,
+                timeout: 60 * SECOND,
+                estimate: SECOND,
+                urgency: Default::default(),
+            });
+            results.push(receiver.recv().await.unwrap());
+        }
+        results
+    }
+
+    #[tokio::test]
+    async fn blocker_comes_with_the_outcome_of_its_own_call() {
+        let results = set_switch(Arc::new(PermitAll), &[9, 3, 10]).await;
+        let blockers: Vec<_> = results.iter().map(|result| result.blocker).collect();
+        assert_eq!(blockers, [None, Some(Blocker::NewerEpoch(Epoch(9))), None]);
+    }
+
+    #[tokio::test]
+    async fn call_needs_the_permit_of_the_store() {
+        let results = set_switch(Arc::new(DenyAll), &[1]).await;
+        assert!(matches!(results[0].outcome, CallOutcome::NotPermitted { .. }), "{results:?}");
     }
 
     #[tokio::test]

@@ -17,7 +17,7 @@ use crate::config::raw::StateAddress;
 use crate::metrics::Metrics;
 use kernel::EngineEvent;
 use kernel::model::{AwsRole, Mode, ProbeName, Settings, TargetHash};
-use providers::scheduler::{ProbeRunner, ProbeSpec, RunnerEvent};
+use providers::scheduler::{ProbeSpec, Scheduler, SchedulerEvent};
 use providers::sdk::clients::{AlertOnly, Clients};
 use providers::sdk::prober::marks::{Marker, MarkingProbe};
 use providers::sdk::prober::{ProbeClients, ProbeContext};
@@ -53,9 +53,9 @@ impl ProbeSet {
         loaded: &Loaded,
         clients: Arc<Clients>,
         stop: &CancellationToken,
-    ) -> Result<(Self, ProbeRunner, mpsc::Receiver<RunnerEvent>), BuildError> {
+    ) -> Result<(Self, Scheduler, mpsc::Receiver<SchedulerEvent>), BuildError> {
         let (report_tx, reports) = mpsc::channel(REPORT_QUEUE_CAPACITY);
-        let (probe_runner, runner) = ProbeRunner::new(report_tx, stop.clone());
+        let (probe_runner, runner) = Scheduler::new(report_tx, stop.clone());
         // Members may differ in their endpoints and their lists of members, but not in the prefix.
         let cluster = match StateAddress::parse(&loaded.file.daemon.state) {
             Some(StateAddress::Etcd { prefix, .. }) => Some(prefix),
@@ -158,23 +158,23 @@ impl ProbeSet {
 }
 
 /// Starts the probes on a thread of their own.
-pub(crate) fn spawn(runner: ProbeRunner) -> Result<(), StartError> {
+pub(crate) fn spawn(runner: Scheduler) -> Result<(), StartError> {
     runner.spawn_on_thread().map(drop).map_err(StartError::system("cannot start the thread of the probes"))
 }
 
 /// Counts a runner's event in the metrics and converts it to the engine's event.
-pub(crate) fn to_engine_event(event: RunnerEvent, clock: &Clock, metrics: &Metrics) -> EngineEvent {
+pub(crate) fn to_engine_event(event: SchedulerEvent, clock: &Clock, metrics: &Metrics) -> EngineEvent {
     match event {
-        RunnerEvent::Report(report) => {
+        SchedulerEvent::Report(report) => {
             let elapsed = report.finished.saturating_duration_since(report.started);
-            metrics.probe_attempt(&report.probe, &report.observation, elapsed);
-            EngineEvent::Observed {
+            metrics.record_attempt(&report.probe, &report.observation, elapsed);
+            EngineEvent::Probed {
                 probe: report.probe,
                 started: clock.mono(report.started),
                 observation: report.observation,
             }
         }
-        RunnerEvent::Stalled { lasted } => {
+        SchedulerEvent::Stalled { lasted } => {
             metrics.loop_stalled();
             EngineEvent::Stalled { by: lasted }
         }

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::config::load::Loaded;
 use kernel::model::{ProbeName, TargetHash};
-use providers::scheduler::{Pace, ProbeReport, RunnerEvent, RunnerHandle};
+use providers::scheduler::{AttemptReport, Pace, RunnerHandle, SchedulerEvent};
 
 /// The probes that take the results of another.
 #[derive(Default)]
@@ -114,11 +114,14 @@ impl Attempts {
     }
 
     /// Returns a copy of a lead's report for each other probe of its group.
-    pub(crate) fn copies_of(&self, event: &RunnerEvent) -> Vec<RunnerEvent> {
-        let RunnerEvent::Report(report) = event else { return Vec::new() };
-        let copy =
-            |(probe, index): &(ProbeName, usize)| ProbeReport { probe: probe.clone(), index: *index, ..report.clone() };
+    pub(crate) fn copies_of(&self, event: &SchedulerEvent) -> Vec<SchedulerEvent> {
+        let SchedulerEvent::Report(report) = event else { return Vec::new() };
+        let copy = |(probe, index): &(ProbeName, usize)| AttemptReport {
+            probe: probe.clone(),
+            index: *index,
+            ..report.clone()
+        };
         let state = self.lock();
-        state.groups.followers.get(&report.probe).into_iter().flatten().map(copy).map(RunnerEvent::Report).collect()
+        state.groups.followers.get(&report.probe).into_iter().flatten().map(copy).map(SchedulerEvent::Report).collect()
     }
 }

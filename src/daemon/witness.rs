@@ -30,7 +30,7 @@ use crate::metrics::Metrics;
 use kernel::model::{Mode, Settings, VantageId};
 use kernel::report::view::{FileEdit, StatusView};
 use kernel::{Engine, EngineEffect, EngineEvent};
-use providers::scheduler::RunnerEvent;
+use providers::scheduler::SchedulerEvent;
 
 /// Interval at which the status behind `/metrics` is rebuilt.
 const STATUS_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
@@ -138,7 +138,7 @@ async fn run_witness(loaded: &Loaded, load_options: LoadOptions, name: &VantageI
 impl Witness {
     async fn run(
         &mut self,
-        reports: &mut mpsc::Receiver<RunnerEvent>,
+        reports: &mut mpsc::Receiver<SchedulerEvent>,
         vote_requests: &mut mpsc::Receiver<VoteRequest>,
         renewal_requests: &mut mpsc::Receiver<RenewalRequest>,
         signals: &mut Signals,
@@ -174,7 +174,7 @@ impl Witness {
         self.ballot_server.reload_certificate(config, &self.name, config.witnesses.get(self.name.as_str()))
     }
 
-    fn on_probe_report(&mut self, event: RunnerEvent) {
+    fn on_probe_report(&mut self, event: SchedulerEvent) {
         for mut event in self.probes.attempts().copies_of(&event).into_iter().chain([event]) {
             self.ever_up.review(&mut event, &self.engine.settings().probes);
             self.feed(probes::to_engine_event(event, &self.clock, &self.metrics));

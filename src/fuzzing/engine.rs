@@ -266,6 +266,9 @@ pub(crate) fn events(data: &[u8]) {
         let now = later(index * 1000);
         let Ok(event) = serde_json::from_slice::<EngineEvent>(line) else { continue };
         let event = match event {
+            EngineEvent::Probed { probe, observation, .. } => {
+                EngineEvent::Probed { probe, started: now.mono, observation }
+            }
             EngineEvent::Observed { probe, observation, .. } => {
                 EngineEvent::Observed { probe, started: now.mono, observation }
             }

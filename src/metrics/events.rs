@@ -6,8 +6,8 @@ use super::registry::Metrics;
 use super::values::{gauge_value, unix_seconds};
 use kernel::journal::state::ledger::Ledger;
 use kernel::model::{
-    DrillTarget, DrillVerdict, HumanDuration, IncidentId, JournalEntry, Observation, PlanName, ProbeName, RunResult,
-    ScenarioName, WallTime,
+    DrillTarget, DrillVerdict, HumanDuration, IncidentId, JournalEntry, PlanName, ProbeName, ProbeObservation,
+    RunResult, ScenarioName, WallTime,
 };
 use kernel::plan::RegionOutlook;
 
@@ -43,7 +43,7 @@ impl Metrics {
     }
 
     /// Records a finished probe attempt.
-    pub fn probe_attempt(&self, probe: &ProbeName, observation: &Observation, elapsed: Duration) {
+    pub(crate) fn record_attempt(&self, probe: &ProbeName, observation: &ProbeObservation, elapsed: Duration) {
         self.0.attempts.record(probe, observation, elapsed);
     }
 

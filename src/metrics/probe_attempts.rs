@@ -13,7 +13,7 @@ use prometheus::proto::{Bucket, Counter, Histogram, LabelPair, Metric, MetricFam
 
 use super::declarations::{AttemptMetrics, PROBE_BUCKETS};
 use crate::sync::lock;
-use kernel::model::{CauseKind, Health, Observation, ProbeName};
+use kernel::model::{CauseKind, Health, ProbeName, ProbeObservation};
 
 /// Attempt statistics of all probes since startup. Cheap to clone.
 #[derive(Clone)]
@@ -46,7 +46,7 @@ impl AttemptCollector {
     }
 
     /// Records one finished attempt.
-    pub(super) fn record(&self, probe: &ProbeName, observation: &Observation, elapsed: Duration) {
+    pub(super) fn record(&self, probe: &ProbeName, observation: &ProbeObservation, elapsed: Duration) {
         let mut table = self.lock();
         match table.get_mut(probe) {
             Some(stats) => stats.record(observation, elapsed),
@@ -60,7 +60,7 @@ impl AttemptCollector {
 }
 
 impl ProbeStats {
-    fn record(&mut self, observation: &Observation, elapsed: Duration) {
+    fn record(&mut self, observation: &ProbeObservation, elapsed: Duration) {
         match observation.health() {
             Health::Up => self.up += 1,
             Health::Down => self.down += 1,
@@ -173,9 +173,9 @@ mod tests {
         registry.register(Box::new(attempts.clone())).unwrap();
         assert!(registry.gather().is_empty());
         let ms = Duration::from_millis;
-        attempts.record(&"api".into(), &Observation::up(ms(2)), ms(2));
-        attempts.record(&"api".into(), &Observation::up(ms(2)), ms(300));
-        attempts.record(&"api".into(), &Observation::down(CauseKind::Timeout, ""), ms(20_000));
+        attempts.record(&"api".into(), &ProbeObservation::up(ms(2)), ms(2));
+        attempts.record(&"api".into(), &ProbeObservation::up(ms(2)), ms(300));
+        attempts.record(&"api".into(), &ProbeObservation::down(CauseKind::Timeout, ""), ms(20_000));
         let text = prometheus::TextEncoder::new().encode_to_string(&registry.gather()).unwrap();
         for line in [
             r#"failoverd_probe_attempts_total{probe="api",result="down"} 1"#,

@@ -30,7 +30,7 @@ fn public_member(item: &ImplItem) -> Option<&Ident> {
 
 fn trait_member(item: &TraitItem) -> Option<&Ident> {
     match item {
-        TraitItem::Fn(method) => Some(&method.sig.ident),
+        TraitItem::Fn(method) if !is_hidden(&method.attrs) => Some(&method.sig.ident),
         TraitItem::Const(constant) => Some(&constant.ident),
         TraitItem::Type(associated) => Some(&associated.ident),
         _ => None,

@@ -53,12 +53,11 @@ const READERS: [(&str, &[&str]); 7] = [
         ],
     ),
     (
-        "the documented name of a parameter, an output or a figure",
+        "the documented name of a parameter or an output",
         &[
             "decide::regions::source::discards",
             "engine::commands::moves::reprotect::check_reprotect",
             "journal::state::values::is_disposable",
-            "model::detection::facts::other_daemons",
             "run::placement::outcome::from_run",
         ],
     ),

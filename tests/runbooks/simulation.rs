@@ -243,16 +243,16 @@ impl Simulation {
             return;
         }
         let observation = if is_down {
-            Observation::down(CauseKind::ConnectionRefused, "refused")
+            ProbeObservation::down(CauseKind::ConnectionRefused, "refused")
         } else {
             let read_only = self.fenced.contains(name).then_some(true);
             let facts = self
                 .traffic_facts(name)
                 .or_else(|| healthy_facts(self.kinds.get(name), self.is_standby(name), self.promoted.contains(name)));
-            let facts = facts.map(|facts| Box::new(Facts { read_only, ..facts }));
-            Observation::Up { latency: Duration::from_millis(5), facts, degraded: None }
+            let facts = facts.map(|facts| Box::new(ProbeFacts { read_only, ..facts }));
+            ProbeObservation::Up { latency: Duration::from_millis(5), facts, degraded: None }
         };
-        self.send_event(EngineEvent::Observed { probe: name.clone(), started: self.now.mono, observation });
+        self.send_event(EngineEvent::Probed { probe: name.clone(), started: self.now.mono, observation });
     }
 
     /// True if the probe watches a database in a region in which its service does not start.
@@ -262,13 +262,13 @@ impl Simulation {
     }
 
     /// Returns the facts of a probe that reads where the traffic of a service goes.
-    fn traffic_facts(&self, probe: &ProbeName) -> Option<Facts> {
+    fn traffic_facts(&self, probe: &ProbeName) -> Option<ProbeFacts> {
         self.loaded.settings.services.iter().find_map(|service| {
             let placement = service.placement.as_ref()?;
             let (region, _) = placement.traffic_probes.iter().find(|(_, name)| *name == probe)?;
             let active = self.engine.ledger().active_region(&service.name).unwrap_or(&placement.regions[0]);
             let role = if region == active { Role::Primary } else { Role::Replica };
-            Some(Facts { role: Some(role), ..Facts::default() })
+            Some(ProbeFacts { role: Some(role), ..ProbeFacts::default() })
         })
     }
 
@@ -412,7 +412,7 @@ pub fn applies_at_start(scenario: &ScenarioSettings) -> bool {
 }
 
 /// Returns the facts that a healthy server reports.
-fn healthy_facts(kind: Option<&ProbeKind>, is_standby: bool, is_promoted: bool) -> Option<Facts> {
+fn healthy_facts(kind: Option<&ProbeKind>, is_standby: bool, is_promoted: bool) -> Option<ProbeFacts> {
     let expected = match kind? {
         _ if is_standby => Some(Role::Replica),
         ProbeKind::Rds(_) => None,
@@ -420,14 +420,14 @@ fn healthy_facts(kind: Option<&ProbeKind>, is_standby: bool, is_promoted: bool) 
         ProbeKind::Redis(probe) => probe.expect,
         _ => return None,
     };
-    let primary = || Facts { role: Some(Role::Primary), streaming: Some(true), ..Facts::default() };
+    let primary = || ProbeFacts { role: Some(Role::Primary), streaming: Some(true), ..ProbeFacts::default() };
     Some(match expected {
-        Some(Role::Replica) if !is_promoted => Facts {
+        Some(Role::Replica) if !is_promoted => ProbeFacts {
             role: Some(Role::Replica),
             lag: Some(Lag { time: Duration::from_secs(1), bytes: Some(0) }),
             missing: Some(Lag { time: Duration::ZERO, bytes: Some(0) }),
             streaming: Some(true),
-            ..Facts::default()
+            ..ProbeFacts::default()
         },
         _ => primary(),
     })

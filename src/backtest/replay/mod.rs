@@ -11,8 +11,8 @@ use super::driver::{CLOCK_START, Driver, Environment, Evaluation, MIN_INTERVAL, 
 use super::history::{History, Point, Series};
 use kernel::Engine;
 use kernel::model::{
-    CallOutcome, Cause, CauseKind, Health, IncidentId, JournalEntry, JournalRecord, Now, Observation, Observed, Phase,
-    ProbeSettings, RunId, ScenarioName, Settings, StepCall, Verified, WallTime,
+    CallOutcome, Cause, CauseKind, Health, IncidentId, JournalEntry, JournalRecord, Now, Observed, Phase,
+    ProbeObservation, ProbeSettings, RunId, ScenarioName, Settings, StepCall, Verified, WallTime,
 };
 
 pub mod settings;
@@ -129,27 +129,27 @@ impl<'a> Lane<'a> {
     }
 
     /// Returns the result and duration of an attempt that starts at `wall`.
-    fn attempt(&mut self, wall: i64) -> (Observation, Duration) {
+    fn attempt(&mut self, wall: i64) -> (ProbeObservation, Duration) {
         // A probe without history is assumed to be up, and the report says so.
-        let Some(series) = self.series else { return (Observation::up(DEFAULT_LATENCY), Duration::ZERO) };
+        let Some(series) = self.series else { return (ProbeObservation::up(DEFAULT_LATENCY), Duration::ZERO) };
         let Some(point) = series.seek(wall, &mut self.cursor).copied() else {
-            return (Observation::Unknown { cause: Cause::new(self.default_causes[1], "") }, Duration::ZERO);
+            return (ProbeObservation::Unknown { cause: Cause::new(self.default_causes[1], "") }, Duration::ZERO);
         };
         self.observe(point)
     }
 
-    fn observe(&self, Point { health, latency, cause, .. }: Point) -> (Observation, Duration) {
+    fn observe(&self, Point { health, latency, cause, .. }: Point) -> (ProbeObservation, Duration) {
         let elapsed = latency.map(|latency| Duration::from_millis(latency.into()));
         let timed_out = elapsed.is_some_and(|elapsed| elapsed > self.timeout) || cause == Some(CauseKind::Timeout);
         let to_cause = |cause: CauseKind| Cause::new(cause, "");
         match health {
             // The target responded, but not within the timeout under test.
             Health::Up if timed_out => {
-                (Observation::Down { cause: to_cause(CauseKind::Timeout), facts: None }, self.timeout)
+                (ProbeObservation::Down { cause: to_cause(CauseKind::Timeout), facts: None }, self.timeout)
             }
             Health::Up => {
                 let latency = elapsed.unwrap_or(DEFAULT_LATENCY);
-                let observation = Observation::Up { latency, facts: None, degraded: cause.map(to_cause) };
+                let observation = ProbeObservation::Up { latency, facts: None, degraded: cause.map(to_cause) };
                 (observation, elapsed.unwrap_or_default())
             }
             Health::Down => {
@@ -161,11 +161,11 @@ impl<'a> Lane<'a> {
                     (None, None) => self.timeout,
                 };
                 let cause = cause.unwrap_or(self.default_causes[0]);
-                (Observation::Down { cause: to_cause(cause), facts: None }, duration)
+                (ProbeObservation::Down { cause: to_cause(cause), facts: None }, duration)
             }
             Health::Unknown => {
                 let cause = cause.unwrap_or(self.default_causes[1]);
-                (Observation::Unknown { cause: to_cause(cause) }, Duration::ZERO)
+                (ProbeObservation::Unknown { cause: to_cause(cause) }, Duration::ZERO)
             }
         }
     }
@@ -190,7 +190,7 @@ struct Replay<'a> {
 }
 
 impl Environment for Replay<'_> {
-    fn attempt(&mut self, probe: usize, now: Now) -> (Observation, Duration) {
+    fn attempt(&mut self, probe: usize, now: Now) -> (ProbeObservation, Duration) {
         self.recorder.result.attempts += 1;
         self.lanes[probe].attempt(now.wall.0)
     }

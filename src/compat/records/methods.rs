@@ -100,6 +100,16 @@ impl PeerState {
 
 #[doc(hidden)]
 impl Metrics {
+    #[cfg_attr(clippy, deprecated = "use `record_attempt`")]
+    pub fn probe_attempt(
+        &self,
+        probe: &kernel::model::ProbeName,
+        observation: &kernel::model::Observation,
+        elapsed: std::time::Duration,
+    ) {
+        self.record_attempt(probe, &observation.clone().into(), elapsed);
+    }
+
     #[cfg_attr(clippy, deprecated = "use `observe_entry`")]
     pub fn record_entry(&self, entry: &Entry, ledger: &Ledger) {
         self.observe_entry(&entry.clone().into(), ledger);

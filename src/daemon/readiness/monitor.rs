@@ -17,8 +17,7 @@ use crate::readiness::{Baseline, Evaluator, PeerCertificates, PlannedRun, Readin
 use crate::store::is_disk_full;
 use kernel::Engine;
 use kernel::model::{
-    Alert, AlertCause, AlertKey, Importance, Notice, NoticeKind, Now, PlanName, PlanReadiness, Readiness, Settings,
-    Symptom,
+    Alert, AlertCause, AlertKey, Importance, Notice, NoticeKind, Now, PlanName, PlanReadiness, Readiness, Symptom,
 };
 use kernel::report::protection::{Protection, Reason, Unprotected};
 use kernel::report::readiness::{ReadinessChange, next_due, readiness_change};
@@ -129,13 +128,12 @@ impl ReadinessMonitor {
     pub(crate) fn importance_of(
         &self,
         protection: &Protection,
-        settings: &Settings,
+        engine: &Engine,
         status: &StatusView,
     ) -> Option<Importance> {
-        let scenario = status.placement(&protection.service).and_then(|own| settings.scenario(&own.scenario));
-        let pairs = scenario.into_iter().flat_map(|scenario| &scenario.replication);
-        let mut standbys = pairs.filter_map(|pair| status.probe(&pair.standby)?.facts.as_ref());
-        let is_broken = standbys.any(|facts| facts.has(Symptom::ReplicationBroken));
+        let scenario = status.placement(&protection.service).and_then(|own| engine.settings().scenario(&own.scenario));
+        let mut pairs = scenario.into_iter().flat_map(|scenario| &scenario.replication);
+        let is_broken = pairs.any(|pair| engine.has_symptom(&pair.standby, Symptom::ReplicationBroken));
         match protection.reason() {
             Some(Reason::NeedsReprotect) if is_broken => Some(Importance::Page),
             Some(Reason::StateInDoubt) if is_disk_full(&self.0.state_file) => Some(Importance::Page),

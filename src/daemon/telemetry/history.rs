@@ -11,7 +11,7 @@ use crate::config::raw::History;
 use crate::metrics::Metrics;
 use crate::store::{HistoryError, HistoryFile};
 use kernel::Recorder;
-use kernel::model::{Observation, ProbeName, SampleRun, WallTime};
+use kernel::model::{ProbeName, ProbeObservation, SampleRun, WallTime};
 
 /// Interval at which finished sample runs are flushed.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(10);
@@ -69,13 +69,13 @@ impl HistoryRecorder {
         probe: &ProbeName,
         at: WallTime,
         interval: Duration,
-        observation: &Observation,
+        observation: &ProbeObservation,
         elapsed: Duration,
     ) {
         if !self.writer.is_running() {
             return;
         }
-        self.finished_runs.extend(self.recorder.record(probe, at, interval, observation, elapsed));
+        self.finished_runs.extend(self.recorder.record_attempt(probe, at, interval, observation, elapsed));
         while self.finished_runs.len() > MAX_BUFFERED_RUNS {
             let lost = self.finished_runs.pop_front().map_or(0, |run| run.looks);
             self.metrics.history_lost(lost.into());

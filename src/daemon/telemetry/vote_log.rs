@@ -30,7 +30,7 @@ impl VoteLog {
             return ChangeScope::Nothing;
         }
         match event {
-            EngineEvent::Observed { probe, .. } => ChangeScope::One(probe.clone()),
+            EngineEvent::Probed { probe, .. } => ChangeScope::One(probe.clone()),
             EngineEvent::Ballot { .. } | EngineEvent::Stalled { .. } => ChangeScope::All,
             _ => ChangeScope::Nothing,
         }

@@ -10,8 +10,8 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use kernel::model::{Cause, CauseKind, Observation, ProbeSettings, TargetHash};
-use providers::scheduler::RunnerEvent;
+use kernel::model::{Cause, CauseKind, ProbeObservation, ProbeSettings, TargetHash};
+use providers::scheduler::SchedulerEvent;
 use providers::sdk::host::private_file::replace;
 
 /// Number of hexadecimal digits of a target's hash that identify it.
@@ -52,8 +52,8 @@ impl EverUp {
     }
 
     /// Records an Up result, and reclassifies an error that the probe's settings may cause.
-    pub(crate) fn review(&mut self, event: &mut RunnerEvent, probes: &[ProbeSettings]) {
-        let RunnerEvent::Report(report) = event else { return };
+    pub(crate) fn review(&mut self, event: &mut SchedulerEvent, probes: &[ProbeSettings]) {
+        let SchedulerEvent::Report(report) = event else { return };
         // A report from before a reload may have the index of another probe.
         let probe = probes.get(report.index).filter(|probe| probe.name == report.probe);
         if let Some(probe) = probe.or_else(|| probes.iter().find(|probe| probe.name == report.probe)) {
@@ -61,11 +61,11 @@ impl EverUp {
         }
     }
 
-    fn review_observation(&mut self, target: &TargetHash, observation: &mut Observation) {
+    fn review_observation(&mut self, target: &TargetHash, observation: &mut ProbeObservation) {
         let Some(key) = key(target) else { return };
         match observation {
-            Observation::Up { .. } if self.targets.insert(key) => self.append(key),
-            Observation::Down { cause, .. } if !self.targets.contains(&key) => {
+            ProbeObservation::Up { .. } if self.targets.insert(key) => self.append(key),
+            ProbeObservation::Down { cause, .. } if !self.targets.contains(&key) => {
                 if let Some(unknown) = as_configuration_problem(cause) {
                     *observation = unknown;
                 }
@@ -87,14 +87,14 @@ impl EverUp {
 }
 
 /// The cause keeps its kind, so that `causes` can still make it Down.
-fn as_configuration_problem(cause: &Cause) -> Option<Observation> {
+fn as_configuration_problem(cause: &Cause) -> Option<ProbeObservation> {
     let remedy = match cause.kind {
         CauseKind::Tls => "check the host name, `ca_file`, and that the port uses TLS",
         CauseKind::Protocol => "check the address, the port, and whether the server expects TLS",
         _ => return None,
     };
     let detail: String = cause.detail.chars().take(MAX_DETAIL_CHARS).collect();
-    Some(Observation::unknown(cause.kind, format!("{detail}; the probe has never been up: {remedy}")))
+    Some(ProbeObservation::unknown(cause.kind, format!("{detail}; the probe has never been up: {remedy}")))
 }
 
 fn key(target: &TargetHash) -> Option<u64> {
@@ -117,7 +117,7 @@ mod tests {
     use super::*;
     use kernel::model::Health;
 
-    fn review(record: &mut EverUp, target: char, mut observation: Observation) -> Observation {
+    fn review(record: &mut EverUp, target: char, mut observation: ProbeObservation) -> ProbeObservation {
         record.review_observation(&TargetHash::new(target.to_string().repeat(64)), &mut observation);
         observation
     }
@@ -126,7 +126,7 @@ mod tests {
     fn protocol_error_is_down_only_after_the_target_was_up_even_across_a_restart() {
         let dir = tempfile::tempdir().unwrap();
         let open = || EverUp::open(&dir.path().join("state.db"), &[]);
-        let failed = |kind| Observation::down(kind, "x".repeat(300));
+        let failed = |kind| ProbeObservation::down(kind, "x".repeat(300));
         let mut record = open();
         for kind in [CauseKind::Tls, CauseKind::Protocol] {
             let observation = review(&mut record, 'a', failed(kind));
@@ -137,7 +137,7 @@ mod tests {
             assert_eq!(review(&mut record, 'a', failed(kind)).health(), Health::Down);
         }
         std::fs::write(dir.path().join("state.db.ever-up"), "\n0123").unwrap();
-        review(&mut record, 'a', Observation::up(Duration::ZERO));
+        review(&mut record, 'a', ProbeObservation::up(Duration::ZERO));
         for mut record in [record, open()] {
             assert_eq!(review(&mut record, 'a', failed(CauseKind::Tls)).health(), Health::Down);
             assert_eq!(review(&mut record, 'b', failed(CauseKind::Tls)).health(), Health::Unknown);

@@ -45,7 +45,7 @@ impl VotePublisher {
 }
 
 fn is_healthy_observation(event: &EngineEvent) -> bool {
-    let EngineEvent::Observed { observation, .. } = event else { return false };
+    let EngineEvent::Probed { observation, .. } = event else { return false };
     observation.health() == Health::Up && observation.cause().is_none()
 }
 

@@ -16,8 +16,8 @@ use crate::metrics::Metrics;
 use crate::report::page;
 use kernel::model::access::Role;
 use kernel::model::{
-    Applied, Audience, CallOutcome, Cause, CauseKind, JournalRecord, Notice, NoticeKind, Observation, Observed, Phase,
-    Settings, Verified,
+    Applied, Audience, CallOutcome, Cause, CauseKind, JournalRecord, Notice, NoticeKind, Observed, Phase,
+    ProbeObservation, Settings, Verified,
 };
 use kernel::report::incident::{ChainLink, Report};
 use kernel::report::view::{NoticeState, NoticeView, Page};
@@ -160,10 +160,10 @@ impl Outage {
     fn observe(&mut self, is_up: bool) {
         let cause = Cause::new(CauseKind::ConnectionRefused, self.text.clone());
         let observation = match is_up {
-            true => Observation::up(Duration::from_millis(1)),
-            false => Observation::Down { cause, facts: None },
+            true => ProbeObservation::up(Duration::from_millis(1)),
+            false => ProbeObservation::Down { cause, facts: None },
         };
-        self.feed(EngineEvent::Observed { probe: "api".into(), started: later(self.elapsed_ms).mono, observation });
+        self.feed(EngineEvent::Probed { probe: "api".into(), started: later(self.elapsed_ms).mono, observation });
     }
 
     /// Plays the outage up to the approval request.

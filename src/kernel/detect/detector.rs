@@ -18,7 +18,8 @@ use crate::detect::settings_ref::SettingsRef;
 use crate::detect::sparse::{Empty, Sparse};
 use crate::detect::voting::last_up::LastUpByDomain;
 use crate::model::{
-    Cause, CauseKind, Epoch, Facts, Follower, Health, Lag, MonoTime, Observation, ProbeName, Role, Symptom, Vote,
+    Cause, CauseKind, Epoch, Follower, Health, Lag, MonoTime, ProbeFacts, ProbeName, ProbeObservation, Role, Symptom,
+    Vote,
 };
 
 /// Maximum number of lag samples: twenty minutes at a 2 s interval.
@@ -101,7 +102,8 @@ pub(crate) struct Detector {
     pub(crate) peer_last_up: LastUpByDomain,
     pub(crate) last_bad: Option<MonoTime>,
     pub(crate) latency: Option<Duration>,
-    pub(crate) facts: Option<Box<Facts>>,
+    #[serde(default, deserialize_with = "crate::compat::facts::deserialize_stored")]
+    pub(crate) facts: Option<Box<ProbeFacts>>,
     /// The time at which `facts` was reported.
     #[serde(rename = "told_at", default)]
     pub(crate) facts_at: Option<MonoTime>,
@@ -207,7 +209,7 @@ impl Detector {
     }
 
     /// Records an observation.
-    pub(crate) fn observe(&mut self, started: MonoTime, observation: Observation) -> Change {
+    pub(crate) fn observe(&mut self, started: MonoTime, observation: ProbeObservation) -> Change {
         if self.latest.as_ref().is_some_and(|latest| started <= latest.started) {
             return Change::Late;
         }
@@ -215,17 +217,17 @@ impl Detector {
         let before = (self.health, self.degraded, self.replication_state());
         let health = observation.health();
         let cause = match observation {
-            Observation::Up { latency, facts, degraded } => {
+            ProbeObservation::Up { latency, facts, degraded } => {
                 // The latency is zero if the configuration maps a failure to Up.
                 self.latency = Some(latency).filter(|latency| !latency.is_zero()).or(self.latency);
                 self.record_facts(started, facts);
                 degraded
             }
-            Observation::Down { cause, facts } => {
+            ProbeObservation::Down { cause, facts } => {
                 self.record_facts(started, facts);
                 Some(cause)
             }
-            Observation::Unknown { cause } => Some(cause),
+            ProbeObservation::Unknown { cause } => Some(cause),
         };
         match health {
             Health::Up => self.record_success(started),
@@ -279,12 +281,12 @@ impl Detector {
 
     /// Returns the epoch that the target last reported.
     pub(crate) fn epoch(&self) -> Option<Epoch> {
-        self.facts.as_ref()?.epoch()
+        self.facts.as_ref()?.epoch
     }
 
     /// Returns another daemon whose mark the target last reported.
     pub(crate) fn other_daemon(&self) -> Option<&str> {
-        self.facts.as_ref()?.other_daemons().next()
+        self.facts.as_ref()?.other_daemons.first().map(String::as_str)
     }
 
     /// True if the target last reported this symptom.
@@ -389,7 +391,7 @@ impl Detector {
         self.seen = started;
     }
 
-    fn record_facts(&mut self, started: MonoTime, facts: Option<Box<Facts>>) {
+    fn record_facts(&mut self, started: MonoTime, facts: Option<Box<ProbeFacts>>) {
         let Some(facts) = facts else { return };
         if let Some(report) = LocalFailoverReport::next(self.local_failover.as_deref(), started, &facts) {
             self.local_failover = Some(Box::new(report));

@@ -5,12 +5,17 @@ use crate::detect::monitor::Monitor;
 use crate::detect::voting::quorum::PeerVote;
 use crate::detect::window::Sample;
 use crate::event::{EngineEffect, ReceivedVote};
-use crate::model::{Cause, CauseKind, FailureDomain, Health, MonoTime, Now, Observation, ProbeName, VantageId};
+use crate::model::{Cause, CauseKind, FailureDomain, Health, MonoTime, Now, ProbeName, ProbeObservation, VantageId};
 use crate::wording::detection::UnusableSource;
 
 impl Monitor {
     /// Returns the observation as the probe's causes and stored role classify it, or `None` if it does not count.
-    pub(crate) fn admit(&self, index: usize, started: MonoTime, observation: Observation) -> Option<Observation> {
+    pub(crate) fn admit(
+        &self,
+        index: usize,
+        started: MonoTime,
+        observation: ProbeObservation,
+    ) -> Option<ProbeObservation> {
         let detector = &self.detectors[index];
         // A window probe has no attempts of its own, and a repeated result is not counted twice.
         let is_duplicate = detector.latest.as_ref().is_some_and(|latest| latest.started == started);
@@ -21,7 +26,7 @@ impl Monitor {
     }
 
     /// Applies one observation to a probe's detector.
-    pub(crate) fn observe(&mut self, index: usize, started: MonoTime, observation: Observation) -> Change {
+    pub(crate) fn observe(&mut self, index: usize, started: MonoTime, observation: ProbeObservation) -> Change {
         self.detectors[index].observe(started, observation)
     }
 
@@ -93,10 +98,10 @@ impl Monitor {
     }
 
     /// Treats a "wrong role" observation as up if a failover has swapped the server's role.
-    fn with_stored_role(&self, index: usize, observation: Observation) -> Observation {
+    fn with_stored_role(&self, index: usize, observation: ProbeObservation) -> ProbeObservation {
         match observation {
-            Observation::Down { cause, facts: facts @ Some(_) } if self.is_swapped_role(index, &cause) => {
-                Observation::Up { latency: std::time::Duration::ZERO, facts, degraded: None }
+            ProbeObservation::Down { cause, facts: facts @ Some(_) } if self.is_swapped_role(index, &cause) => {
+                ProbeObservation::Up { latency: std::time::Duration::ZERO, facts, degraded: None }
             }
             other => other,
         }
@@ -136,7 +141,7 @@ impl Monitor {
     }
 
     /// Returns the observation that a window probe makes of its samples.
-    pub(crate) fn evaluate_window(&mut self, now: Now, window_index: usize) -> Option<Observation> {
+    pub(crate) fn evaluate_window(&mut self, now: Now, window_index: usize) -> Option<ProbeObservation> {
         self.resolve_deferred_failures(now);
         let mut window = self.detectors[window_index].window.take()?;
         let unknown_reason = window.sources().iter().find_map(|part| {

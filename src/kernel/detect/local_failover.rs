@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{Facts, MonoTime, Symptom};
+use crate::model::{MonoTime, ProbeFacts, Symptom};
 
 /// The newest report of a probe that asks the provider's API about a primary.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -19,9 +19,8 @@ pub(crate) struct LocalFailoverReport {
 
 impl LocalFailoverReport {
     /// Returns the report in `facts`, if they have one.
-    pub(crate) fn next(previous: Option<&Self>, at: MonoTime, facts: &Facts) -> Option<Self> {
-        let figure = |name: &str| facts.figures.iter().find(|figure| figure.name == name).map(|figure| figure.value);
-        let grace = Duration::try_from_secs_f64(figure(Facts::LOCAL_FAILOVER)?).ok()?;
+    pub(crate) fn next(previous: Option<&Self>, at: MonoTime, facts: &ProbeFacts) -> Option<Self> {
+        let grace = facts.local_failover?;
         let repairing_at =
             if facts.has(Symptom::Repairing) { Some(at) } else { previous.and_then(|previous| previous.repairing_at) };
         Some(Self { at, grace, repairing_at })

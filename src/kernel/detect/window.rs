@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::detection::histogram::{BUCKETS, Bucket};
 use crate::model::{
-    BurnRate, Cause, CauseKind, Facts, HumanDuration, LatencyLimit, Meaning, Measurement, MonoTime, Observation,
-    ProbeSettings, WindowSettings,
+    BurnRate, Cause, CauseKind, HumanDuration, LatencyLimit, Meaning, Measurement, MonoTime, ProbeFacts,
+    ProbeObservation, ProbeSettings, WindowSettings,
 };
 
 /// The number of time slices in a window, excluding the one in progress.
@@ -29,13 +29,13 @@ pub(crate) enum Sample {
 }
 
 impl Sample {
-    pub(crate) fn from_observation(observation: &Observation) -> Option<Self> {
+    pub(crate) fn from_observation(observation: &ProbeObservation) -> Option<Self> {
         match observation {
-            Observation::Up { latency, .. } => {
+            ProbeObservation::Up { latency, .. } => {
                 Some(Self::Succeeded(Some(*latency).filter(|latency| !latency.is_zero())))
             }
-            Observation::Down { .. } => Some(Self::Failed),
-            Observation::Unknown { .. } => None,
+            ProbeObservation::Down { .. } => Some(Self::Failed),
+            ProbeObservation::Unknown { .. } => None,
         }
     }
 }
@@ -265,7 +265,7 @@ impl Window {
     }
 
     /// Evaluates the window as of the newest observation. If `no_data_reason` is set, the result is Unknown.
-    pub(crate) fn evaluate(&mut self, no_data_reason: Option<String>, probe: &ProbeSettings) -> Observation {
+    pub(crate) fn evaluate(&mut self, no_data_reason: Option<String>, probe: &ProbeSettings) -> ProbeObservation {
         let now = self.newest;
         self.over.advance_to(now);
         if let Some((short, long)) = &mut self.burn {
@@ -273,7 +273,7 @@ impl Window {
             long.advance_to(now);
         }
         if let Some(no_data_reason) = no_data_reason {
-            return Observation::unknown(CauseKind::NoData, no_data_reason);
+            return ProbeObservation::unknown(CauseKind::NoData, no_data_reason);
         }
         let mut checks = Vec::with_capacity(4);
         checks.extend(self.check_burn_rate());
@@ -298,18 +298,21 @@ impl Window {
         match (degraded, too_few) {
             (None, Some((count, noun, window))) => self.too_few_observation(count, noun, window),
             (degraded, _) => {
-                Observation::Up { latency: self.display_latency(), facts: Some(Box::new(self.facts())), degraded }
+                ProbeObservation::Up { latency: self.display_latency(), facts: Some(Box::new(self.facts())), degraded }
             }
         }
     }
 
-    fn too_few_observation(&self, count: u64, noun: &str, window: HumanDuration) -> Observation {
+    fn too_few_observation(&self, count: u64, noun: &str, window: HumanDuration) -> ProbeObservation {
         let needed = self.settings.at_least;
         let detail = format!("{count} {noun} within {window}, at least {needed} are needed");
         if self.not_before.is_some() && self.first.is_none_or(|first| self.newest.since(first) < window.get()) {
-            return Observation::unknown(CauseKind::Stalled, format!("restarted after the daemon stalled: {detail}"));
+            return ProbeObservation::unknown(
+                CauseKind::Stalled,
+                format!("restarted after the daemon stalled: {detail}"),
+            );
         }
-        Observation::unknown(CauseKind::NoData, detail)
+        ProbeObservation::unknown(CauseKind::NoData, detail)
     }
 
     fn check_sample_count(&self, count: u64, noun: &'static str, window: HumanDuration) -> Option<LimitCheck> {
@@ -386,7 +389,7 @@ impl Window {
         highest.and_then(|percentile| self.over.percentile(percentile)).map(|(_, took)| took).unwrap_or_default()
     }
 
-    fn facts(&self) -> Facts {
+    fn facts(&self) -> ProbeFacts {
         let measurement = |name: String, value: f64, unit: &str| Measurement { name, value, unit: unit.to_owned() };
         let mut figures = vec![measurement("looks".into(), self.over.sum.total() as f64, "")];
         for LatencyLimit { percentile, .. } in &self.settings.latency {
@@ -398,7 +401,7 @@ impl Window {
             figures.push(measurement(format!("burn_rate {}", burn.short.literal()), short, ""));
             figures.push(measurement(format!("burn_rate {}", burn.long.literal()), long, ""));
         }
-        Facts { figures, ..Facts::default() }
+        ProbeFacts { measurements: figures, ..ProbeFacts::default() }
     }
 }
 

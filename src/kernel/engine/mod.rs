@@ -175,7 +175,8 @@ impl Engine {
     fn apply_event(&mut self, now: Now, event: EngineEvent) -> bool {
         let sets_dirty_itself = matches!(
             event,
-            EngineEvent::Observed { .. }
+            EngineEvent::Probed { .. }
+                | EngineEvent::Observed { .. }
                 | EngineEvent::PeerVote { .. }
                 | EngineEvent::Ballot { .. }
                 | EngineEvent::Tick
@@ -199,7 +200,7 @@ impl Engine {
 
     fn dispatch_event(&mut self, now: Now, event: EngineEvent) -> bool {
         match event {
-            EngineEvent::Observed { probe, started, observation } => {
+            EngineEvent::Probed { probe, started, observation } => {
                 self.on_observation(now, &probe, started, observation)
             }
             EngineEvent::PeerVote { vantage, domain, probe, health, seen, first_bad, degraded, cause } => {
@@ -244,6 +245,9 @@ impl Engine {
                 let reply = self.handle_queued_command(now, Caller { by: &by, role }, command);
                 self.effects.push(EngineEffect::Reply(reply));
                 true
+            }
+            EngineEvent::Observed { probe, started, observation } => {
+                self.on_observation(now, &probe, started, observation.into())
             }
             EngineEvent::Command { by, role, command } => {
                 self.dispatch_event(now, EngineEvent::OperatorCommand { by, role, command: command.into() })

@@ -9,7 +9,8 @@ use crate::engine::Engine;
 use crate::engine::hanging_commits::track_hanging_commits;
 use crate::event::{EngineEffect, ReceivedVote};
 use crate::model::{
-    FailureDomain, Health, HumanDuration, Importance, MonoTime, NoticeKind, Now, Observation, ProbeName, VantageId,
+    FailureDomain, Health, HumanDuration, Importance, MonoTime, NoticeKind, Now, ProbeName, ProbeObservation, Symptom,
+    VantageId,
 };
 use crate::notify::context::Emitter;
 use crate::run::guards::precheck::record_precheck_result;
@@ -20,12 +21,18 @@ use crate::wording::DaemonFact;
 const STALL_DETECTION_DELAY: std::time::Duration = std::time::Duration::from_secs(2);
 
 impl Engine {
+    /// True if the target of `probe` last reported this symptom.
+    #[doc(hidden)]
+    pub fn has_symptom(&self, probe: &ProbeName, symptom: Symptom) -> bool {
+        self.monitor.detector(probe).is_some_and(|detector| detector.has(symptom))
+    }
+
     pub(crate) fn on_observation(
         &mut self,
         now: Now,
         probe: &ProbeName,
         started: MonoTime,
-        observation: Observation,
+        observation: ProbeObservation,
     ) -> bool {
         // Ignore a result from a probe that a reload removed.
         let Some(index) = self.monitor.index_of(probe) else { return false };
@@ -38,7 +45,7 @@ impl Engine {
     }
 
     /// Applies one observation to a probe's detector.
-    pub(crate) fn apply_observation(&mut self, index: usize, started: MonoTime, observation: Observation) -> bool {
+    pub(crate) fn apply_observation(&mut self, index: usize, started: MonoTime, observation: ProbeObservation) -> bool {
         let health = observation.health();
         let was_in_doubt = self.monitor.detector_at(index).in_doubt();
         let change = self.monitor.observe(index, started, observation);

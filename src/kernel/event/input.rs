@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{Command, OperatorCommand};
 use crate::model::access::Role;
 use crate::model::{
-    Blocker, CallId, CallOutcome, Cause, FailureDomain, Health, JournalRecord, MonoTime, Observation, ProbeName,
+    Blocker, CallId, CallOutcome, Cause, FailureDomain, Health, JournalRecord, MonoTime, ProbeName, ProbeObservation,
     Settings, Term, VantageId,
 };
 
@@ -18,12 +18,12 @@ use crate::model::{
 #[doc(hidden)]
 pub enum EngineEvent {
     /// A local probe finished an attempt.
-    Observed {
+    Probed {
         probe: ProbeName,
         /// The start time of the attempt.
         started: MonoTime,
         /// The result of the attempt.
-        observation: Observation,
+        observation: ProbeObservation,
     },
     /// Another vantage voted.
     PeerVote {
@@ -139,6 +139,9 @@ pub enum EngineEvent {
         /// A description of the problem.
         what: String,
     },
+    /// [`Self::Probed`] with the released type, as recording format 3 has it.
+    #[allow(deprecated, reason = "the released variant")]
+    Observed { probe: ProbeName, started: MonoTime, observation: crate::model::Observation },
     /// [`Self::OperatorCommand`] with the released type. It is recorded as that.
     #[serde(skip_deserializing)]
     Command {

@@ -32,8 +32,10 @@ pub mod token;
 pub use detection::ballot::{Ballot, BallotRequest, BallotVote};
 pub use detection::condition::{Condition, ExpectedState, Subject, Truth, Weighted};
 pub use detection::extent::{Choice, Extent, Preference, Reach};
-pub use detection::facts::{Facts, Follower, Fork, Lag, Measurement, OffsetUnit, Role};
-pub use detection::health::{Cause, CauseKind, Health, Meaning, Observation};
+pub use detection::facts::{Facts, Follower, Fork, Lag, Measurement, OffsetUnit, ProbeFacts, Role};
+#[allow(deprecated, reason = "the released path")]
+pub use detection::health::Observation;
+pub use detection::health::{Cause, CauseKind, Health, Meaning, ProbeObservation};
 pub use detection::sample_run::SampleRun;
 pub use detection::symptom::Symptom;
 pub use detection::vote::{Inconclusive, ReplicationEvidence, Verdict, Vote, VoteEvidence};

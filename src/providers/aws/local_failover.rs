@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kernel::model::{Cause, Facts, Measurement, Observation, Symptom};
+use kernel::model::{Cause, ProbeFacts, ProbeObservation, Symptom};
 
 /// The time that a database with a standby in its region gets from the first failure. A Multi-AZ instance takes
 /// longest, typically 60 to 120 s, and its clients must then reconnect.
@@ -20,19 +20,18 @@ pub(crate) struct LocalFailover {
 }
 
 impl LocalFailover {
-    pub(crate) fn figures(self) -> Vec<Measurement> {
-        let grace = if self.is_automatic { GRACE } else { Duration::ZERO };
-        let figure = |name: &str, value, unit: &str| Measurement { name: name.into(), value, unit: unit.into() };
-        let mut figures = vec![figure(Facts::LOCAL_FAILOVER, grace.as_secs_f64(), "s")];
+    /// Adds this report to the facts of a primary.
+    pub(crate) fn add_to(self, mut facts: ProbeFacts) -> ProbeFacts {
+        facts.local_failover = Some(if self.is_automatic { GRACE } else { Duration::ZERO });
         if self.is_repairing {
-            figures.push(Symptom::Repairing.to_figure());
+            facts.set(Symptom::Repairing);
         }
-        figures
+        facts
     }
 
     /// Returns the observation of a primary that does not serve. It has a report only if AWS is bringing it back.
-    pub(crate) fn down(self, cause: Cause) -> Observation {
-        let facts = self.is_repairing.then(|| Box::new(Facts { figures: self.figures(), ..Facts::default() }));
-        Observation::Down { cause, facts }
+    pub(crate) fn down(self, cause: Cause) -> ProbeObservation {
+        let facts = self.is_repairing.then(|| Box::new(self.add_to(ProbeFacts::default())));
+        ProbeObservation::Down { cause, facts }
     }
 }

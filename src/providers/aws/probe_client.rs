@@ -91,7 +91,7 @@ pub(crate) fn to_probe_error(failure: Failure) -> ProbeError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kernel::model::{Health, Observation};
+    use kernel::model::{Health, ProbeObservation};
 
     #[test]
     fn only_not_found_is_down() {
@@ -110,7 +110,8 @@ mod tests {
             (502, None, Health::Unknown, CauseKind::ControlPlane),
             (404, None, Health::Unknown, CauseKind::ControlPlane),
         ] {
-            let observation = Observation::from(to_probe_error(aws::classify_response("aws", status, code, "why")));
+            let observation =
+                ProbeObservation::from(to_probe_error(aws::classify_response("aws", status, code, "why")));
             let cause = observation.cause().map(|cause| cause.kind);
             assert_eq!((observation.health(), cause), (health, Some(kind)), "{status} {code:?}");
         }

@@ -18,9 +18,9 @@ use crate::sdk::probe::manager_epoch::ManagerEpoch;
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::stage::StageTracker;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
-use crate::sdk::traits::{AnyProbe, Probe};
+use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters, Requirements};
-use kernel::model::{Cause, CauseKind, Facts, HumanDuration, Observation, Role};
+use kernel::model::{Cause, CauseKind, HumanDuration, ProbeFacts, ProbeObservation, Role};
 
 /// See [`CloudnativepgProbe`].
 struct Cloudnativepg {
@@ -32,14 +32,14 @@ struct Cloudnativepg {
 }
 
 /// Returns the observation of a cluster whose PostgreSQL was stopped on purpose.
-fn observe_stopped(state: &State, latency: Duration) -> Option<Observation> {
+fn observe_stopped(state: &State, latency: Duration) -> Option<ProbeObservation> {
     if state.is_replica() {
         let demoting = || ProbeError::local(CauseKind::MaintenancePending, "the cluster is being demoted").into();
         return state.is_demoting().then(demoting);
     }
-    (state.is_fenced() && state.ready_instances() == 0).then(|| Observation::Up {
+    (state.is_fenced() && state.ready_instances() == 0).then(|| ProbeObservation::Up {
         latency,
-        facts: Some(Box::new(Facts { role: Some(Role::Primary), read_only: Some(true), ..Facts::default() })),
+        facts: Some(Box::new(ProbeFacts { role: Some(Role::Primary), read_only: Some(true), ..ProbeFacts::default() })),
         degraded: Some(Cause::new(CauseKind::NotServing, "all instances are fenced".to_owned())),
     })
 }
@@ -59,12 +59,14 @@ impl Cloudnativepg {
         markers::epoch(&self.fetch_state().await?.0.metadata).ok()
     }
 
-    async fn check(&self, started: Instant) -> Observation {
-        let mut sql = pin!(Probe::attempt(&self.sql));
+    async fn check(&self, started: Instant) -> ProbeObservation {
+        let mut sql = pin!(Prober::attempt(&self.sql));
         let mut result = tokio::time::timeout(self.timeout / 2, sql.as_mut()).await.ok();
         let mut state = pin!(self.fetch_state());
         let state = loop {
-            if let Some(observation) = result.take_if(|observation| !matches!(observation, Observation::Down { .. })) {
+            if let Some(observation) =
+                result.take_if(|observation| !matches!(observation, ProbeObservation::Down { .. }))
+            {
                 return observation;
             }
             // A load balancer without endpoints may drop packets, so the SQL check can still be waiting.
@@ -80,8 +82,8 @@ impl Cloudnativepg {
     }
 }
 
-impl Probe for Cloudnativepg {
-    async fn attempt(&self) -> Observation {
+impl Prober for Cloudnativepg {
+    async fn attempt(&self) -> ProbeObservation {
         let started = Instant::now();
         let mut observation = self.check(started).await;
         self.epoch.report(&mut observation, started + self.timeout.mul_f32(0.7), Box::pin(self.fetch_epoch())).await;

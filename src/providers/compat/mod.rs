@@ -11,6 +11,8 @@ pub(crate) mod journal;
 mod kubernetes;
 pub mod layers;
 mod methods;
+pub(crate) mod probe;
+pub(crate) mod scheduler;
 
 /// Declares the former `build` function of a family of actions, which returned its error as a string.
 #[doc(hidden)]

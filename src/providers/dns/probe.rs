@@ -26,9 +26,9 @@ use crate::sdk::prober::resolver::NameResolver;
 use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
 use crate::sdk::sync::lock;
-use crate::sdk::traits::{AnyProbe, Probe};
+use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, HumanDuration, Observation};
+use kernel::model::{CauseKind, HumanDuration, ProbeObservation};
 
 const DNS_CAUSES: &[CauseRow] = &[
     down(
@@ -153,12 +153,12 @@ impl Dns {
     }
 }
 
-impl Probe for Dns {
-    async fn attempt(&self) -> Observation {
+impl Prober for Dns {
+    async fn attempt(&self) -> ProbeObservation {
         let mut started = Instant::now();
         let response = self.query(&mut started).await;
         match response.and_then(|message| self.evaluate(&message)) {
-            Ok(()) => Observation::up(started.elapsed()),
+            Ok(()) => ProbeObservation::up(started.elapsed()),
             Err(probe_error) => probe_error.into(),
         }
     }

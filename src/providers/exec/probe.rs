@@ -21,9 +21,9 @@ use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::prober::{ProbeBuildError, ProbeContext, read_secret};
 use crate::sdk::sanitize::redact::redact;
-use crate::sdk::traits::{AnyProbe, Probe};
+use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{Cause, CauseKind, Facts, HumanDuration, Observation};
+use kernel::model::{Cause, CauseKind, HumanDuration, ProbeFacts, ProbeObservation};
 
 /// Maximum number of bytes retained per output stream.
 const MAX_OUTPUT_BYTES: usize = 64 * 1024;
@@ -85,7 +85,7 @@ impl Exec {
         })
     }
 
-    async fn check(&self) -> Result<Observation, ProbeError> {
+    async fn check(&self) -> Result<ProbeObservation, ProbeError> {
         let started = Instant::now();
         let mut redactor = Redactor::default();
         let program = self.prepare(&mut redactor).await?;
@@ -126,30 +126,30 @@ impl ProbeParameters for ExecProbe {
     }
 }
 
-impl Probe for Exec {
-    async fn attempt(&self) -> Observation {
-        self.check().await.unwrap_or_else(Observation::from)
+impl Prober for Exec {
+    async fn attempt(&self) -> ProbeObservation {
+        self.check().await.unwrap_or_else(ProbeObservation::from)
     }
 }
 
 /// Maps the plugin's exit status and output to an observation.
-fn interpret(path: &str, process: &ExecOutput, redactor: &Redactor, latency: Duration) -> Observation {
+fn interpret(path: &str, process: &ExecOutput, redactor: &Redactor, latency: Duration) -> ProbeObservation {
     let output = PluginOutput::new(&process.out.text(), &process.err.text(), redactor);
-    let facts = || (!output.facts.figures.is_empty()).then(|| Box::new(output.facts.clone()));
+    let facts = || (!output.facts.measurements.is_empty()).then(|| Box::new(output.facts.clone()));
     let detail = |status: &str| {
         if output.summary.is_empty() { format!("{path} {status}") } else { output.summary.clone() }
     };
     match process.ending {
-        Termination::Code(0) => Observation::Up { latency, facts: facts(), degraded: None },
+        Termination::Code(0) => ProbeObservation::Up { latency, facts: facts(), degraded: None },
         Termination::Code(1) => {
             let cause = Cause::new(CauseKind::PluginWarning, detail("reports WARNING"));
-            Observation::Up { latency, facts: facts(), degraded: Some(cause) }
+            ProbeObservation::Up { latency, facts: facts(), degraded: Some(cause) }
         }
         Termination::Code(2) => {
             let cause = Cause::new(CauseKind::PluginCritical, detail("reports CRITICAL"));
-            Observation::Down { cause, facts: facts() }
+            ProbeObservation::Down { cause, facts: facts() }
         }
-        Termination::Code(3) => Observation::unknown(CauseKind::PluginUnknown, detail("reports UNKNOWN")),
+        Termination::Code(3) => ProbeObservation::unknown(CauseKind::PluginUnknown, detail("reports UNKNOWN")),
         Termination::Code(code) => {
             output.abnormal_exit(path, &format!("ended with exit code {code}, which no plugin has"))
         }
@@ -162,7 +162,7 @@ fn interpret(path: &str, process: &ExecOutput, redactor: &Redactor, latency: Dur
 struct PluginOutput {
     /// The first line, without performance data.
     summary: String,
-    facts: Facts,
+    facts: ProbeFacts,
 }
 
 impl PluginOutput {
@@ -172,12 +172,12 @@ impl PluginOutput {
         let stream = if stdout.trim().is_empty() { &stderr } else { &stdout };
         let first = stream.lines().find(|line| !line.trim().is_empty()).unwrap_or_default();
         let line = one_line(first.split('|').next().unwrap_or_default());
-        Self { summary: line, facts: Facts { figures: parse_perfdata(&stdout), ..Facts::default() } }
+        Self { summary: line, facts: ProbeFacts { measurements: parse_perfdata(&stdout), ..ProbeFacts::default() } }
     }
 
-    fn abnormal_exit(&self, path: &str, exit: &str) -> Observation {
+    fn abnormal_exit(&self, path: &str, exit: &str) -> ProbeObservation {
         let suffix = if self.summary.is_empty() { String::new() } else { format!(": {}", self.summary) };
-        Observation::unknown(CauseKind::PluginUnknown, format!("{path} {exit}{suffix}"))
+        ProbeObservation::unknown(CauseKind::PluginUnknown, format!("{path} {exit}{suffix}"))
     }
 }
 

@@ -44,9 +44,9 @@ use crate::sdk::prober::resolver::NameResolver;
 use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::prober::tls::{blame_missing_certificate, negotiate, server_name};
 use crate::sdk::prober::{ProbeBuildError, ProbeContext, read_secret};
-use crate::sdk::traits::{AnyProbe, Probe};
+use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, HumanDuration, Observation};
+use kernel::model::{CauseKind, HumanDuration, ProbeObservation};
 
 /// Maximum size of a response, which holds only one number.
 const MAX_RESPONSE_BYTES: usize = 4096;
@@ -222,10 +222,10 @@ impl Grpc {
     }
 }
 
-impl Probe for Grpc {
-    async fn attempt(&self) -> Observation {
+impl Prober for Grpc {
+    async fn attempt(&self) -> ProbeObservation {
         match self.measure_latency().await {
-            Ok(latency) => Observation::up(latency),
+            Ok(latency) => ProbeObservation::up(latency),
             Err(probe_error) => probe_error.into(),
         }
     }

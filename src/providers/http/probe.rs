@@ -28,9 +28,9 @@ use crate::sdk::prober::all_addresses::probe_all_addresses;
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::connection_cache::reuse_or_connect;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
-use crate::sdk::traits::{AnyProbe, Probe};
+use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, HumanDuration, Observation};
+use kernel::model::{CauseKind, HumanDuration, ProbeObservation};
 
 /// Maximum number of redirects that are followed.
 const MAX_REDIRECTS: usize = 10;
@@ -207,7 +207,11 @@ impl Http {
         self.expect.check(&exchange.response, exchange.latency, auth).map(|()| exchange.latency)
     }
 
-    async fn attempt_dynamic(&self, dynamic: &DynamicRequest, reader: Reader<'_>) -> Result<Observation, ProbeError> {
+    async fn attempt_dynamic(
+        &self,
+        dynamic: &DynamicRequest,
+        reader: Reader<'_>,
+    ) -> Result<ProbeObservation, ProbeError> {
         let (request, auth) = dynamic.template.build().await?;
         let request = &request;
         if dynamic.every_address {
@@ -223,7 +227,7 @@ impl Http {
         let Some(idle) = &self.idle else {
             let exchange = Box::pin(self.client.fetch(request, reader)).await?;
             let exchange = self.follow_redirects(dynamic, request, exchange, reader).await?;
-            return self.check(&exchange, auth).map(Observation::up);
+            return self.check(&exchange, auth).map(ProbeObservation::up);
         };
         let origin_id = request.origin.id();
         if dynamic.last_origin.swap(origin_id, Ordering::Relaxed) != origin_id {
@@ -233,12 +237,12 @@ impl Http {
         let (connection, exchange) = self.exchange(&request.origin, &encoded, reader, Instant::now()).await?;
         if dynamic.follow_redirects && (300..400).contains(&exchange.response.status()) {
             let exchange = self.follow_redirects(dynamic, request, exchange, reader).await?;
-            return self.check(&exchange, auth).map(Observation::up);
+            return self.check(&exchange, auth).map(ProbeObservation::up);
         }
         let result = self.check(&exchange, auth);
         let is_current = dynamic.last_origin.load(Ordering::Relaxed) == origin_id;
         self.release(connection, &exchange, result.is_ok() && is_current);
-        result.map(Observation::up)
+        result.map(ProbeObservation::up)
     }
 
     /// Follows redirects if the probe is configured to. Returns the last response, with the latency of all.
@@ -290,8 +294,8 @@ fn build_client(config: &HttpProbe, context: &ProbeContext) -> Result<Client, Pr
     })
 }
 
-impl Probe for Http {
-    async fn attempt(&self) -> Observation {
+impl Prober for Http {
+    async fn attempt(&self) -> ProbeObservation {
         let started = Instant::now();
         let reader = Reader { expect: &self.expect, deadline: started + self.timeout };
         let result = match &self.source {
@@ -299,12 +303,12 @@ impl Probe for Http {
                 self.exchange(origin, request, reader, started).await.and_then(|(connection, exchange)| {
                     let result = self.check(&exchange, *auth);
                     self.release(connection, &exchange, result.is_ok());
-                    result.map(Observation::up)
+                    result.map(ProbeObservation::up)
                 })
             }
             RequestSource::Dynamic(dynamic) => Box::pin(self.attempt_dynamic(dynamic, reader)).await,
         };
-        result.unwrap_or_else(Observation::from)
+        result.unwrap_or_else(ProbeObservation::from)
     }
 
     fn is_light(&self) -> bool {

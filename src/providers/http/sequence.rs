@@ -30,9 +30,9 @@ use crate::sdk::prober::stage::{set_step, step_prefix};
 use crate::sdk::prober::tls::TlsOptions;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext, read_secret};
 use crate::sdk::sanitize::redact::is_secret_key;
-use crate::sdk::traits::{AnyProbe, Probe};
+use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, HumanDuration, Observation};
+use kernel::model::{CauseKind, HumanDuration, ProbeObservation};
 
 /// Maximum size of a captured value.
 const MAX_CAPTURED_BYTES: usize = 16 * 1024;
@@ -139,10 +139,10 @@ impl HttpSequence {
     }
 }
 
-impl Probe for HttpSequence {
-    async fn attempt(&self) -> Observation {
+impl Prober for HttpSequence {
+    async fn attempt(&self) -> ProbeObservation {
         match self.run_steps().await {
-            Ok(latency) => Observation::up(latency),
+            Ok(latency) => ProbeObservation::up(latency),
             Err(error) => error.into(),
         }
     }

@@ -23,7 +23,7 @@ async fn stalled_tls_handshake_times_out() {
         })
         .await;
         let started = Instant::now();
-        let observation = attempt(&*http_probe(&stalling, "https", json!({})), SHORT_TIMEOUT).await;
+        let observation = run_attempt(&*http_probe(&stalling, "https", json!({})), SHORT_TIMEOUT).await;
         assert_observed(&observation, Health::Down, CauseKind::Timeout);
         assert!(observation.cause().unwrap().detail.contains("no handshake"), "{observation:?}");
         assert!(started.elapsed() < LONG_TIMEOUT / 2);
@@ -47,10 +47,10 @@ async fn ten_gigabytes_are_not_read() {
     })
     .await;
     assert_eq!(
-        attempt(&*http_probe(&huge, "http", json!({ "contains": "first" })), LONG_TIMEOUT).await.health(),
+        run_attempt(&*http_probe(&huge, "http", json!({ "contains": "first" })), LONG_TIMEOUT).await.health(),
         Health::Up
     );
-    let observation = attempt(&*http_probe(&huge, "http", json!({ "contains": "last" })), LONG_TIMEOUT).await;
+    let observation = run_attempt(&*http_probe(&huge, "http", json!({ "contains": "last" })), LONG_TIMEOUT).await;
     assert_observed(&observation, Health::Unknown, CauseKind::HttpBody);
     assert!(observation.cause().unwrap().detail.contains("1 MiB"), "{observation:?}");
     // The count includes what the kernel buffered beyond what the probe read.
@@ -75,8 +75,8 @@ async fn corrupt_compression_fails_only_an_expectation_of_the_body() {
         }
     })
     .await;
-    assert_eq!(attempt(&*http_probe(&bomb, "http", json!({})), LONG_TIMEOUT).await.health(), Health::Up);
-    let observation = attempt(&*http_probe(&bomb, "http", json!({ "json": { "/a": 1 } })), LONG_TIMEOUT).await;
+    assert_eq!(run_attempt(&*http_probe(&bomb, "http", json!({})), LONG_TIMEOUT).await.health(), Health::Up);
+    let observation = run_attempt(&*http_probe(&bomb, "http", json!({ "json": { "/a": 1 } })), LONG_TIMEOUT).await;
     assert_observed(&observation, Health::Down, CauseKind::HttpBody);
     assert!(observation.cause().unwrap().detail.contains("corrupt"), "{observation:?}");
     assert!(!requests.recv().await.unwrap().to_lowercase().contains("accept-encoding"));
@@ -89,7 +89,7 @@ async fn redirects_are_not_followed_by_default() {
     for status in [301, 302, 303, 307, 308] {
         let response = format!("HTTP/1.1 {status} There\r\nlocation: {target}\r\ncontent-length: 0\r\n\r\n");
         let redirecting = Server::with_response(response).await;
-        let observation = attempt(&*http_probe(&redirecting, "http", json!({})), LONG_TIMEOUT).await;
+        let observation = run_attempt(&*http_probe(&redirecting, "http", json!({})), LONG_TIMEOUT).await;
         assert_observed(&observation, Health::Down, CauseKind::HttpStatus);
         assert_eq!(observation.cause().unwrap().detail, format!("the status is {status}"));
         assert_eq!(redirecting.connections(), 1);
@@ -114,7 +114,7 @@ async fn slow_response_times_out() {
         .await;
         let started = Instant::now();
         assert_observed(
-            &attempt(&*http_probe(&dripping, "http", json!({ "contains": "end" })), SHORT_TIMEOUT).await,
+            &run_attempt(&*http_probe(&dripping, "http", json!({ "contains": "end" })), SHORT_TIMEOUT).await,
             Health::Down,
             CauseKind::Timeout,
         );

@@ -22,9 +22,9 @@ use crate::sdk::prober::dial::classify_connect;
 use crate::sdk::prober::resolver::NameResolver;
 use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
-use crate::sdk::traits::{AnyProbe, Probe};
+use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, HumanDuration, Observation};
+use kernel::model::{CauseKind, HumanDuration, ProbeObservation};
 
 const ICMP_CAUSES: &[CauseRow] = &[
     down(CauseKind::Timeout, "the host did not answer within `timeout`"),
@@ -94,10 +94,10 @@ impl Icmp {
     }
 }
 
-impl Probe for Icmp {
-    async fn attempt(&self) -> Observation {
+impl Prober for Icmp {
+    async fn attempt(&self) -> ProbeObservation {
         match self.ping().await {
-            Ok(latency) => Observation::up(latency),
+            Ok(latency) => ProbeObservation::up(latency),
             Err(probe_error) => probe_error.into(),
         }
     }

@@ -10,9 +10,10 @@ use serde_json::Value;
 
 use super::api::cluster::{Cluster, MAX_LISTED_OBJECTS};
 use super::api::object::{conditions, integer_at, items, resource, value_at};
-use crate::sdk::action::blocker::note_no_room;
 use crate::sdk::clients::Failure;
 use crate::sdk::failure::one_line;
+use crate::sdk::traits::ActionContext;
+use kernel::model::Blocker;
 
 /// Returns the resource `pods`.
 pub(crate) fn pod_resource() -> ApiResource {
@@ -107,19 +108,20 @@ pub(crate) fn replica_failure(workload: &DynamicObject) -> Option<String> {
 
 /// Returns the reason why a workload has too few ready pods, if Kubernetes gives one.
 pub(crate) async fn diagnose(
+    context: &ActionContext,
     cluster: &Cluster,
     workload: &DynamicObject,
     deadline: Instant,
 ) -> Result<Option<String>, Failure> {
     if let Some(failure) = replica_failure(workload) {
-        note_no_room();
+        context.report_blocker(Blocker::NoRoom);
         return Ok(Some(failure));
     }
     let workload_pods = list_for_workload(cluster, workload, deadline).await?;
     let unready = || workload_pods.iter().filter(|pod| is_expected_to_serve(pod) && !is_ready(pod));
     let is_unplaced = |pod| value_at(pod, "/status/phase") == "Pending" && !value_at(pod, "/spec/nodeName").is_string();
     if unready().next().is_some() && unready().all(is_unplaced) {
-        note_no_room();
+        context.report_blocker(Blocker::NoRoom);
     }
     if let Some(problem) = unready().find_map(pod_problem) {
         return Ok(Some(problem));

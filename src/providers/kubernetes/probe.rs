@@ -19,10 +19,10 @@ use crate::sdk::config::validators::{
 };
 use crate::sdk::probe::causes::{CONNECTION, CONTROL_PLANE, LOCAL, degraded, down, unknown};
 use crate::sdk::prober::classify::ProbeError;
-use crate::sdk::prober::{ProbeBuildError, ProbeContext, to_observation};
-use crate::sdk::traits::{AnyProbe, Probe};
+use crate::sdk::prober::{ProbeBuildError, ProbeContext, observation_of};
+use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters, Requirements};
-use kernel::model::{Cause, CauseKind, HumanDuration, Observation};
+use kernel::model::{Cause, CauseKind, HumanDuration, ProbeObservation};
 
 /// Maximum number of nodes that are checked.
 const MAX_NODES: usize = 2000;
@@ -123,17 +123,17 @@ impl Kubernetes {
         Err(ProbeError::target(CauseKind::Unhealthy, message))
     }
 
-    async fn check(&self, started: Instant) -> Observation {
+    async fn check(&self, started: Instant) -> ProbeObservation {
         match &self.target {
             Target::Readyz { max_latency } => match self.session.readyz(*max_latency).await {
-                Ok(latency) => Observation::up(latency),
+                Ok(latency) => ProbeObservation::up(latency),
                 Err(fault) => fault.into(),
             },
             Target::Deployment { name, path, peak } => {
-                to_observation(self.check_deployment(name, path, peak).await, started.elapsed())
+                observation_of(self.check_deployment(name, path, peak).await, started.elapsed())
             }
             Target::Nodes(required) => {
-                to_observation(self.check_nodes(required).await.map(|()| None), started.elapsed())
+                observation_of(self.check_nodes(required).await.map(|()| None), started.elapsed())
             }
         }
     }
@@ -221,8 +221,8 @@ impl ProbeParameters for KubernetesProbe {
     }
 }
 
-impl Probe for Kubernetes {
-    async fn attempt(&self) -> Observation {
+impl Prober for Kubernetes {
+    async fn attempt(&self) -> ProbeObservation {
         self.check(Instant::now()).await
     }
 }

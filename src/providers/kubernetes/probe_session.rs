@@ -359,7 +359,7 @@ pub(crate) fn path_segment(name: &str) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kernel::model::{Health, Observation};
+    use kernel::model::{Health, ProbeObservation};
 
     #[test]
     fn only_api_not_found_status_means_down() {
@@ -376,7 +376,7 @@ mod tests {
             (200, "<html>", Health::Unknown, CauseKind::ControlPlane),
         ] {
             let response = RawResponse { status: code, body: body.into() };
-            let observation = Observation::from(parse_object(&response, "a right").expect_err(body));
+            let observation = ProbeObservation::from(parse_object(&response, "a right").expect_err(body));
             assert_eq!(
                 (observation.health(), observation.cause().map(|cause| cause.kind)),
                 (health, Some(kind)),

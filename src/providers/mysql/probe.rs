@@ -31,11 +31,13 @@ use crate::sdk::probe::causes::{CONNECTION, LOCAL, degraded, down, unknown};
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::connection_cache::{CachedConnection, ConnectionCache};
 use crate::sdk::prober::storage_watch::StorageWatch;
-use crate::sdk::prober::{ProbeBuildError, ProbeClients, ProbeContext, check_role, with_facts};
+use crate::sdk::prober::{ProbeBuildError, ProbeClients, ProbeContext, check_role, observation_with_facts};
 use crate::sdk::sync::lock;
-use crate::sdk::traits::{AnyProbe, Probe};
+use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{Cause, CauseKind, Facts, Follower, HumanDuration, Lag, Observation, OffsetUnit, Role, Symptom};
+use kernel::model::{
+    Cause, CauseKind, Follower, HumanDuration, Lag, OffsetUnit, ProbeFacts, ProbeObservation, Role, Symptom,
+};
 
 /// A commit that has waited this long is unlikely to be acknowledged soon.
 const COMMIT_HANG_THRESHOLD: Duration = Duration::from_secs(3);
@@ -121,7 +123,7 @@ impl Mysql {
         Instant::now() + self.timeout * 2
     }
 
-    async fn run_checks(&self, session: &mut Session) -> Result<Facts, ProbeError> {
+    async fn run_checks(&self, session: &mut Session) -> Result<ProbeFacts, ProbeError> {
         let started = Instant::now();
         session.deadline = self.deadline();
         let state = State::fetch(session).await?;
@@ -131,9 +133,7 @@ impl Mysql {
         let mut facts = lock(&self.tracker).record(&state, started, self.timeout);
         lock(&self.lineage).record(session, &state, &mut facts);
         self.check_storage(session, &mut facts).await?;
-        if let Some(epoch) = epoch::read_without_waiting(session).await? {
-            facts.set_epoch(epoch);
-        }
+        facts.epoch = epoch::read_without_waiting(session).await?;
         if rebuild::is_incomplete(session, &state).await? {
             // Its GTIDs no longer describe its data.
             (facts.offset, facts.promoted_at) = (None, None);
@@ -160,7 +160,7 @@ impl Mysql {
     }
 
     /// Looks for stuck commits if none has finished for a while, and semi-synchronous replication does not explain that.
-    async fn check_storage(&self, session: &mut Session, facts: &mut Facts) -> Result<(), ProbeError> {
+    async fn check_storage(&self, session: &mut Session, facts: &mut ProbeFacts) -> Result<(), ProbeError> {
         if self.storage.is_due(facts) || self.storage.is_full() {
             let is_suspect =
                 self.storage.has_stored_nothing(facts.offset.unwrap_or_default()) && facts.commits_hang.is_none();
@@ -177,7 +177,7 @@ impl Mysql {
         Ok(())
     }
 
-    async fn fetch_facts(&self) -> Result<Facts, ProbeError> {
+    async fn fetch_facts(&self) -> Result<ProbeFacts, ProbeError> {
         if let Some(mut cached) = self.pool.take() {
             match self.run_checks(&mut cached.client).await {
                 // The connection broke since the last attempt. The server may be up again.
@@ -191,8 +191,8 @@ impl Mysql {
     }
 }
 
-impl Probe for Mysql {
-    async fn attempt(&self) -> Observation {
+impl Prober for Mysql {
+    async fn attempt(&self) -> ProbeObservation {
         let started = Instant::now();
         let facts = match self.fetch_facts().await {
             Ok(facts) => facts,
@@ -203,8 +203,8 @@ impl Probe for Mysql {
             let text = format!("commits have waited for {awaited} for {} s", waited.as_secs());
             Cause::new(CauseKind::CommitsHang, text)
         });
-        match with_facts(check_role(self.params.expect, facts.role), facts, started.elapsed()) {
-            Observation::Up { latency, facts, .. } => Observation::Up { latency, facts, degraded: hang },
+        match observation_with_facts(check_role(self.params.expect, facts.role), facts, started.elapsed()) {
+            ProbeObservation::Up { latency, facts, .. } => ProbeObservation::Up { latency, facts, degraded: hang },
             other => other,
         }
     }
@@ -229,8 +229,9 @@ struct Tracker {
 }
 
 impl Tracker {
-    fn record(&mut self, state: &State, now: Instant, timeout: Duration) -> Facts {
-        let mut facts = Facts { role: Some(state.role()), offset_unit: OffsetUnit::Transactions, ..Facts::default() };
+    fn record(&mut self, state: &State, now: Instant, timeout: Duration) -> ProbeFacts {
+        let mut facts =
+            ProbeFacts { role: Some(state.role()), offset_unit: OffsetUnit::Transactions, ..ProbeFacts::default() };
         match (state.role(), state.channel()) {
             (Role::Primary, _) => {
                 self.describe_primary(state, &mut facts);
@@ -247,14 +248,14 @@ impl Tracker {
         facts
     }
 
-    fn describe_primary(&self, state: &State, facts: &mut Facts) {
+    fn describe_primary(&self, state: &State, facts: &mut ProbeFacts) {
         facts.read_only = Some(!state.is_writable());
         facts.history = Some(state.id().to_owned());
         facts.offset = Some(state.executed.position(state.id()));
         facts.promoted_at = self.last_source.as_deref().map(|source| state.replicated.position(source));
     }
 
-    fn describe_replica(&mut self, state: &State, channel: &Channel, facts: &mut Facts) {
+    fn describe_replica(&mut self, state: &State, channel: &Channel, facts: &mut ProbeFacts) {
         self.last_source = channel.source_id.clone().or(self.last_source.take());
         facts.history.clone_from(&channel.source_id);
         if state.is_writable() {
@@ -290,7 +291,7 @@ impl Tracker {
 
     /// Semi-synchronous replication turns asynchronous when a commit has waited for its timeout. It counts only if that
     /// has not happened since the previous attempt, and cannot happen before a later one would notice.
-    fn describe_semi_sync(&mut self, state: &State, now: Instant, timeout: Duration, facts: &mut Facts) {
+    fn describe_semi_sync(&mut self, state: &State, now: Instant, timeout: Duration, facts: &mut ProbeFacts) {
         let has_changed = |counter: &str| {
             self.previous
                 .as_ref()

@@ -25,11 +25,11 @@ use crate::sdk::probe::manager_epoch::ManagerEpoch;
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::dial::dial;
 use crate::sdk::prober::stage::StageTracker;
-use crate::sdk::prober::{ProbeBuildError, ProbeContext, check_role, with_facts};
+use crate::sdk::prober::{ProbeBuildError, ProbeContext, check_role, observation_with_facts};
 use crate::sdk::sync::lock;
-use crate::sdk::traits::{AnyProbe, Probe};
+use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, Facts, Health, HumanDuration, Observation, Role, Symptom};
+use kernel::model::{CauseKind, Health, HumanDuration, ProbeFacts, ProbeObservation, Role, Symptom};
 
 const CAUSES: &[CauseRow] = &[
     down(CauseKind::WrongRole, "the cluster has no leader, or the leader does not have the role `expect`"),
@@ -70,7 +70,7 @@ struct Server {
 }
 
 /// A server and its state.
-type Checked = (Arc<Server>, Observation);
+type Checked = (Arc<Server>, ProbeObservation);
 
 struct ClusterProbe {
     client: Client,
@@ -86,16 +86,16 @@ struct ClusterProbe {
     config: Mutex<DynamicConfig>,
 }
 
-fn role(observation: &Observation) -> Option<Role> {
+fn role(observation: &ProbeObservation) -> Option<Role> {
     observation.facts()?.role
 }
 
-fn state_of(server: &Arc<Server>, checked: Vec<Checked>) -> Option<Observation> {
+fn state_of(server: &Arc<Server>, checked: Vec<Checked>) -> Option<ProbeObservation> {
     checked.into_iter().find(|(other, _)| Arc::ptr_eq(server, other)).map(|(_, observation)| observation)
 }
 
 /// Returns the state of a cluster without a primary whose Patroni cannot be asked: that of its servers if none answers.
-fn without_patroni(checked: Vec<Checked>, error: ProbeError) -> Observation {
+fn without_patroni(checked: Vec<Checked>, error: ProbeError) -> ProbeObservation {
     let any_answers = checked.iter().any(|(_, state)| state.health() == Health::Up);
     if any_answers {
         return error.into();
@@ -105,16 +105,16 @@ fn without_patroni(checked: Vec<Checked>, error: ProbeError) -> Observation {
 }
 
 /// Corrects the facts of a leader in recovery by what only Patroni knows.
-fn apply_config(facts: &mut Facts, config: &DynamicConfig) {
+fn apply_config(facts: &mut ProbeFacts, config: &DynamicConfig) {
     if facts.role != Some(Role::Replica) || facts.streaming == Some(true) {
         return;
     }
     if config.is_detached() || config.is_paused() {
-        facts.clear(Symptom::ReplicationBroken);
+        facts.symptoms.remove(&Symptom::ReplicationBroken);
     }
     if config.is_detached() {
         // It follows nobody: its recovery is the fence of a primary.
-        *facts = Facts {
+        *facts = ProbeFacts {
             role: Some(Role::Primary),
             read_only: Some(true),
             streaming: None,
@@ -149,12 +149,12 @@ impl ClusterProbe {
         result.map_err(|_| tracker.timed_out(self.context.timeout))
     }
 
-    async fn check_server(&self, server: &Server, deadline: Instant) -> Observation {
-        self.bounded(deadline, Box::pin(Probe::attempt(&server.probe))).await.unwrap_or_else(Observation::from)
+    async fn check_server(&self, server: &Server, deadline: Instant) -> ProbeObservation {
+        self.bounded(deadline, Box::pin(Prober::attempt(&server.probe))).await.unwrap_or_else(ProbeObservation::from)
     }
 
     /// Checks the member that last led. Returns `None` if it may no longer lead, and there is time to search.
-    async fn check_known_leader(&self, deadline: Instant) -> Option<Observation> {
+    async fn check_known_leader(&self, deadline: Instant) -> Option<ProbeObservation> {
         let leader = lock(&self.leader).clone()?;
         let observation = self.check_server(&leader, deadline).await;
         let still_leads = match role(&observation) {
@@ -183,7 +183,7 @@ impl ClusterProbe {
         first_success(checks).await
     }
 
-    fn remember_leader(&self, (server, observation): Checked) -> Observation {
+    fn remember_leader(&self, (server, observation): Checked) -> ProbeObservation {
         *lock(&self.leader) = Some(server);
         observation
     }
@@ -256,7 +256,7 @@ impl ClusterProbe {
     }
 
     /// Asks the known members and Patroni at the same time, because either may hang. No server is checked twice.
-    async fn search(&self, deadline: Instant) -> Observation {
+    async fn search(&self, deadline: Instant) -> ProbeObservation {
         let mut by_sql = pin!(self.find_primary(deadline));
         let mut by_api = pin!(self.ask_patroni(deadline));
         let (others, api) = tokio::select! {
@@ -273,9 +273,9 @@ impl ClusterProbe {
             Ok(answer) => answer,
             Err(error) => return without_patroni(others, error),
         };
-        let in_transition = |detail: &str| Observation::unknown(CauseKind::ControlPlane, detail);
+        let in_transition = |detail: &str| ProbeObservation::unknown(CauseKind::ControlPlane, detail);
         let observation = match &leader {
-            None => Observation::down(CauseKind::WrongRole, "the cluster has no leader"),
+            None => ProbeObservation::down(CauseKind::WrongRole, "the cluster has no leader"),
             Some(leader) => match state_of(leader, others) {
                 Some(observation) => observation,
                 None => self.check_server(leader, deadline).await,
@@ -306,14 +306,14 @@ impl ClusterProbe {
     }
 }
 
-impl Probe for ClusterProbe {
-    async fn attempt(&self) -> Observation {
+impl Prober for ClusterProbe {
+    async fn attempt(&self) -> ProbeObservation {
         let started = Instant::now();
         // The runner ends the attempt at the timeout, without the cause.
         let deadline = started + self.context.timeout.mul_f32(0.9);
         if self.manager_only {
             let checked = self.check_manager(started, deadline).await;
-            return checked.map_or_else(Observation::from, |()| Observation::up(started.elapsed()));
+            return checked.map_or_else(ProbeObservation::from, |()| ProbeObservation::up(started.elapsed()));
         }
         // A search would add to the load of a leader that is only slow, so it waits until a check has failed.
         let mut observation = match self.check_known_leader(deadline).await {
@@ -324,13 +324,15 @@ impl Probe for ClusterProbe {
         if let Some(leader) = leader {
             let deadline = started + self.context.timeout.mul_f32(0.7);
             self.epoch.report(&mut observation, deadline, Box::pin(self.fetch_epoch(&leader.api, deadline))).await;
-            if let Observation::Up { facts: Some(facts), .. } = &mut observation {
+            if let ProbeObservation::Up { facts: Some(facts), .. } = &mut observation {
                 apply_config(facts, &lock(&self.config));
             }
         }
         match check_role(self.expect, role(&observation)) {
             Ok(()) => observation,
-            Err(error) => with_facts(Err(error), observation.facts().cloned().unwrap_or_default(), started.elapsed()),
+            Err(error) => {
+                observation_with_facts(Err(error), observation.facts().cloned().unwrap_or_default(), started.elapsed())
+            }
         }
     }
 }

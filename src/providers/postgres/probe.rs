@@ -41,9 +41,9 @@ use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::prober::storage_watch::{StorageWatch, WriteCounts};
 use crate::sdk::prober::{ProbeBuildError, ProbeClients, ProbeContext, read_secret};
 use crate::sdk::sync::lock;
-use crate::sdk::traits::{AnyProbe, Probe};
+use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{Cause, CauseKind, Epoch, Facts, Fork, HumanDuration, Observation, Role, Symptom};
+use kernel::model::{Cause, CauseKind, Epoch, Fork, HumanDuration, ProbeFacts, ProbeObservation, Role, Symptom};
 
 /// A commit that has waited this long is unlikely to finish soon on its own.
 const COMMIT_HANG_THRESHOLD: Duration = Duration::from_secs(3);
@@ -216,7 +216,7 @@ impl Postgres {
     ///
     /// A standby that has lost its primary must not need more round trips than before: a distant one would time out
     /// just when it is needed. So queries that do not depend on each other are sent together.
-    async fn run_checks(&self, session: &Session) -> Result<Facts, ProbeError> {
+    async fn run_checks(&self, session: &Session) -> Result<ProbeFacts, ProbeError> {
         let mut facts = self.replication.read(&session.client).await?;
         // A held primary has no source, so its replication is never broken.
         let may_be_held = facts.role == Some(Role::Replica)
@@ -273,7 +273,7 @@ impl Postgres {
         Ok(())
     }
 
-    async fn fetch_facts(&self) -> Result<Facts, ProbeError> {
+    async fn fetch_facts(&self) -> Result<ProbeFacts, ProbeError> {
         if let Some(pooled) = self.pool.take() {
             match self.run_checks(&pooled.client).await {
                 // The pooled connection broke since the last attempt. The server may be up again, so reconnect.
@@ -290,7 +290,7 @@ impl Postgres {
     }
 
     /// Reports that commits would hang, also while none is waiting: clients may cancel theirs, or have given up.
-    fn track_blocked_commits(&self, facts: Option<&mut Facts>) {
+    fn track_blocked_commits(&self, facts: Option<&mut ProbeFacts>) {
         let mut since = lock(&self.blocked_since);
         match facts {
             Some(facts)
@@ -302,7 +302,7 @@ impl Postgres {
         }
     }
 
-    fn evaluate(&self, facts: &Facts) -> Result<(), ProbeError> {
+    fn evaluate(&self, facts: &ProbeFacts) -> Result<(), ProbeError> {
         crate::sdk::prober::check_role(self.expect, facts.role)?;
         // Unknown lag is not high lag: a standby whose primary has just died must not be reported down. The policy
         // separately refuses to promote on unknown lag (S5).
@@ -366,8 +366,8 @@ impl ProbeParameters for PostgresProbe {
     }
 }
 
-impl Probe for Postgres {
-    async fn attempt(&self) -> Observation {
+impl Prober for Postgres {
+    async fn attempt(&self) -> ProbeObservation {
         let started = Instant::now();
         let mut result = self.fetch_facts().await;
         self.track_blocked_commits(result.as_mut().ok());
@@ -382,8 +382,10 @@ impl Probe for Postgres {
                     };
                     Cause::new(CauseKind::CommitsHang, text)
                 });
-                match crate::sdk::prober::with_facts(self.evaluate(&facts), facts, started.elapsed()) {
-                    Observation::Up { latency, facts, .. } => Observation::Up { latency, facts, degraded: hang_cause },
+                match crate::sdk::prober::observation_with_facts(self.evaluate(&facts), facts, started.elapsed()) {
+                    ProbeObservation::Up { latency, facts, .. } => {
+                        ProbeObservation::Up { latency, facts, degraded: hang_cause }
+                    }
                     other => other,
                 }
             }

@@ -23,10 +23,10 @@ use crate::sdk::net::http::{HttpResponse, MAX_BODY_BYTES, send_with_limit};
 use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, down, unknown};
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::stage::{Stage, in_stage};
-use crate::sdk::prober::{ProbeBuildError, ProbeContext, read_secret, to_observation};
-use crate::sdk::traits::{AnyProbe, Probe};
+use crate::sdk::prober::{ProbeBuildError, ProbeContext, observation_of, read_secret};
+use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, HumanDuration, Observation};
+use kernel::model::{CauseKind, HumanDuration, ProbeObservation};
 
 /// The causes that this probe can report.
 const CAUSES: &[CauseRow] = &[
@@ -322,10 +322,10 @@ fn parse_url(text: &str) -> Result<Url, &'static str> {
     Ok(url)
 }
 
-impl Probe for Promql {
-    async fn attempt(&self) -> Observation {
+impl Prober for Promql {
+    async fn attempt(&self) -> ProbeObservation {
         let started = Instant::now();
-        to_observation(self.run_check().await.map(|()| None), started.elapsed())
+        observation_of(self.run_check().await.map(|()| None), started.elapsed())
     }
 }
 
@@ -352,7 +352,7 @@ mod tests {
         let samples: Vec<Sample> = values.iter().map(|value| Sample { labels: String::new(), value: *value }).collect();
         match evaluate_series(&samples, ABOVE, series) {
             Ok(()) => Health::Up,
-            Err(fault) => Observation::from(fault).health(),
+            Err(fault) => ProbeObservation::from(fault).health(),
         }
     }
 

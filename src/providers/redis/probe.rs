@@ -33,9 +33,9 @@ use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::prober::storage_watch::{StorageWatch, WriteCounts};
 use crate::sdk::prober::{ProbeBuildError, ProbeClients, ProbeContext, read_secret};
 use crate::sdk::sync::lock;
-use crate::sdk::traits::{AnyProbe, Probe};
+use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, Epoch, Facts, HumanDuration, Lag, Observation, Role, Symptom};
+use kernel::model::{CauseKind, Epoch, HumanDuration, Lag, ProbeFacts, ProbeObservation, Role, Symptom};
 
 /// Silence after which the stream counts as ended, whatever the replica reports. A primary pings every 10 s
 /// (`repl-ping-replica-period`), but a replica keeps its link up for 60 s (`repl-timeout`).
@@ -65,7 +65,7 @@ struct Session {
 }
 
 impl Session {
-    async fn read_facts(&mut self, storage: &StorageWatch) -> Result<Facts, ProbeError> {
+    async fn read_facts(&mut self, storage: &StorageWatch) -> Result<ProbeFacts, ProbeError> {
         let mut facts = query_facts(&mut self.connection).await?;
         let epoch = match self.epoch.filter(|cached| cached.is_current(&facts, USUAL_MAX_AGE)) {
             Some(cached) => cached,
@@ -153,7 +153,7 @@ impl Redis {
         Ok(pooled)
     }
 
-    async fn fetch_facts(&self) -> Result<Facts, ProbeError> {
+    async fn fetch_facts(&self) -> Result<ProbeFacts, ProbeError> {
         if let Some(mut pooled) = self.pool.take() {
             match pooled.client.read_facts(&self.storage).await {
                 // The pooled connection broke since the last attempt. The server may be up again, so reconnect.
@@ -167,7 +167,7 @@ impl Redis {
         }
     }
 
-    async fn query_new_connection(&self) -> Result<Facts, ProbeError> {
+    async fn query_new_connection(&self) -> Result<ProbeFacts, ProbeError> {
         let mut pooled = self.connect().await?;
         let result = pooled.client.read_facts(&self.storage).await;
         if result.is_ok() {
@@ -191,14 +191,14 @@ impl Redis {
     }
 
     /// Adds for how long writes have been refused, which the server does not report.
-    fn time_refusal(&self, mut facts: Facts) -> Facts {
+    fn time_refusal(&self, mut facts: ProbeFacts) -> ProbeFacts {
         let mut since = lock(&self.refuses_since);
         *since = facts.commits_hang.and(Some(since.unwrap_or_else(Instant::now)));
         facts.commits_hang = since.map(|since| since.elapsed());
         facts
     }
 
-    fn evaluate(&self, facts: &Facts) -> Result<(), ProbeError> {
+    fn evaluate(&self, facts: &ProbeFacts) -> Result<(), ProbeError> {
         crate::sdk::prober::check_role(self.expect, facts.role)?;
         match (self.max_lag, facts.lag) {
             (Some(HumanDuration(limit)), Some(lag)) if lag.time > limit => {
@@ -248,11 +248,11 @@ impl ProbeParameters for RedisProbe {
     }
 }
 
-impl Probe for Redis {
-    async fn attempt(&self) -> Observation {
+impl Prober for Redis {
+    async fn attempt(&self) -> ProbeObservation {
         let started = Instant::now();
         match self.fetch_facts().await.map(|facts| self.time_refusal(facts)) {
-            Ok(facts) => crate::sdk::prober::with_facts(self.evaluate(&facts), facts, started.elapsed()),
+            Ok(facts) => crate::sdk::prober::observation_with_facts(self.evaluate(&facts), facts, started.elapsed()),
             Err(fault) => fault.into(),
         }
     }
@@ -266,7 +266,7 @@ fn write_counter(persistence: &str) -> Option<u64> {
 }
 
 /// Sends PING, ROLE and INFO in one round trip. Before Redis 7, INFO takes one section at a time.
-async fn query_facts(connection: &mut MultiplexedConnection) -> Result<Facts, ProbeError> {
+async fn query_facts(connection: &mut MultiplexedConnection) -> Result<ProbeFacts, ProbeError> {
     let mut pipe = redis::pipe();
     pipe.cmd("PING").ignore().cmd("ROLE");
     // The changes are counted before the offset is read, so that the offset covers each of them.
@@ -296,7 +296,7 @@ async fn query_facts(connection: &mut MultiplexedConnection) -> Result<Facts, Pr
     let is_fenced = required >= write_block::BLOCK;
     let good_replicas = info_field(&info, "min_slaves_good_slaves").and_then(|text| text.parse::<u64>().ok());
     let refuses_writes = !is_fenced && good_replicas.is_some_and(|good| good < required);
-    Ok(Facts {
+    Ok(ProbeFacts {
         commits_hang: refuses_writes.then_some(Duration::ZERO),
         keys: Some(count_keys(&keyspace)),
         completed: write_counter(&persistence).filter(|_| is_master),
@@ -339,11 +339,11 @@ fn truncate(text: &str) -> String {
 }
 
 /// Parses `INFO replication`.
-fn parse_replication(role: Role, info: &str) -> Facts {
+fn parse_replication(role: Role, info: &str) -> ProbeFacts {
     let fields: HashMap<&str, &str> = info.lines().filter_map(|line| line.trim_end().split_once(':')).collect();
     let number = |name: &str| fields.get(name).and_then(|text| text.parse::<u64>().ok());
     let history = fields.get("master_replid").map(|text| truncate(text));
-    let mut facts = Facts { role: Some(role), cluster: history.clone(), history, ..Facts::default() };
+    let mut facts = ProbeFacts { role: Some(role), cluster: history.clone(), history, ..ProbeFacts::default() };
     match role {
         Role::Primary => {
             facts.offset = number("master_repl_offset");

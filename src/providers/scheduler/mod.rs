@@ -1,6 +1,6 @@
 //! Runs all probes of this process on one scheduler.
 //!
-//! One loop on a dedicated thread ([`ProbeRunner::spawn_on_thread`]) keeps the schedule of next starts; an attempt is a
+//! One loop on a dedicated thread ([`Scheduler::spawn_on_thread`]) keeps the schedule of next starts; an attempt is a
 //! task only while it runs. Each attempt has one overall deadline, so a hung target delays no other probe. Light
 //! attempts ([`AnyProbe::is_light`]) run on the same thread, since thread switches and wake-ups are most of a probe's
 //! cost. The others run on the daemon's runtime.
@@ -13,7 +13,7 @@
 //!   250 ms and a quarter of the attempt's timeout (the process was stopped, starved or suspended),
 //!   a result other than Up becomes Unknown (`stalled`): the deadline may have passed while the
 //!   response was waiting to be read. Delays above 20 ms are summed over the attempt, so a daemon
-//!   that is starved in many small slices also abstains, though without a [`RunnerEvent::Stalled`],
+//!   that is starved in many small slices also abstains, though without a [`SchedulerEvent::Stalled`],
 //!   which reports single stalls. As a consequence, on a permanently starved host a hung target is
 //!   never Down (one that refuses connections is). Missed starts are not made up for.
 //! - **Responses are batched under load.** With eight or more attempts in flight, the thread sleeps
@@ -42,7 +42,10 @@ use crate::sdk::prober::recheck::RecheckQueue;
 pub use crate::sdk::prober::recheck::RecheckTrigger;
 use crate::sdk::sync::lock;
 use crate::sdk::traits::AnyProbe;
-use kernel::model::{CauseKind, Health, HumanDuration, Observation, ProbeName};
+use kernel::model::{CauseKind, Health, HumanDuration, ProbeName, ProbeObservation};
+
+#[allow(deprecated, reason = "the released paths")]
+pub use crate::compat::scheduler::{ProbeReport, ProbeRunner, RunnerEvent};
 
 /// Maximum number of concurrent attempts of one probe.
 pub const MAX_IN_FLIGHT: usize = 4;
@@ -74,7 +77,8 @@ const MIN_BACKLOG_CAPACITY: usize = 1024;
 
 /// The result and timing of one attempt.
 #[derive(Clone, Debug, PartialEq)]
-pub struct ProbeReport {
+#[doc(hidden)]
+pub struct AttemptReport {
     /// The name of the probe.
     pub probe: ProbeName,
     /// The caller's index of the probe.
@@ -84,14 +88,15 @@ pub struct ProbeReport {
     /// The end time of the attempt.
     pub finished: Instant,
     /// The result of the attempt.
-    pub observation: Observation,
+    pub observation: ProbeObservation,
 }
 
 /// An event that the runner sends to its caller.
 #[derive(Clone, Debug, PartialEq)]
-pub enum RunnerEvent {
+#[doc(hidden)]
+pub enum SchedulerEvent {
     /// An attempt finished.
-    Report(ProbeReport),
+    Report(AttemptReport),
     /// The process was stalled.
     Stalled {
         /// The approximate duration of the stall.
@@ -192,24 +197,25 @@ struct InFlight {
     slot_id: SlotId,
     probe: Arc<dyn AnyProbe>,
     timeout: Duration,
-    /// The value of [`ProbeRunner::total_lag`] when the attempt started.
+    /// The value of [`Scheduler::total_lag`] when the attempt started.
     lag_at_start: Duration,
     spawned: Instant,
     reason: StartReason,
     abort: AbortHandle,
 }
 
-type AttemptResult = (Instant, Instant, Observation);
+type AttemptResult = (Instant, Instant, ProbeObservation);
 
-/// The scheduler. Run it as one task.
-pub struct ProbeRunner {
+/// The scheduler. Run it as one task. It sends its events as `E`, which may be their released view.
+#[doc(hidden)]
+pub struct Scheduler<E = SchedulerEvent> {
     shared: Arc<Shared>,
-    events: mpsc::Sender<RunnerEvent>,
+    events: mpsc::Sender<E>,
     cancel: CancellationToken,
     schedule: Schedule,
     running: JoinSet<AttemptResult>,
     in_flight: HashMap<Id, InFlight>,
-    backlog: VecDeque<RunnerEvent>,
+    backlog: VecDeque<E>,
     /// The deadline for flushing the backlog, or `None` if it is empty.
     flush_at: Option<Instant>,
     /// True while the event channel is full.
@@ -237,9 +243,10 @@ enum Wakeup {
     Other,
 }
 
-impl ProbeRunner {
+#[doc(hidden)]
+impl<E: From<SchedulerEvent> + Send + 'static> Scheduler<E> {
     /// Creates a runner without probes. Add them with [`RunnerHandle::replace`].
-    pub fn new(events: mpsc::Sender<RunnerEvent>, cancel: CancellationToken) -> (Self, RunnerHandle) {
+    pub fn new(events: mpsc::Sender<E>, cancel: CancellationToken) -> (Self, RunnerHandle) {
         let shared = Arc::new(Shared::default());
         let handle = RunnerHandle(Arc::clone(&shared));
         let runner = Self {
@@ -259,7 +266,7 @@ impl ProbeRunner {
         (runner, handle)
     }
 
-    /// Runs [`ProbeRunner::run`] on a dedicated thread. Attempts that are not light run on the caller's runtime.
+    /// Runs [`Scheduler::run`] on a dedicated thread. Attempts that are not light run on the caller's runtime.
     ///
     /// # Errors
     /// Fails if the thread or its runtime cannot be created.
@@ -353,7 +360,7 @@ impl ProbeRunner {
         if lag > STALL_THRESHOLD {
             self.stats.stalls += 1;
             tracing::warn!(lasted = %HumanDuration(lag), "the daemon stood still; checks that were in progress do not count");
-            self.push(RunnerEvent::Stalled { lasted: lag }, Instant::now());
+            self.push(SchedulerEvent::Stalled { lasted: lag }, Instant::now());
         }
     }
 
@@ -409,7 +416,7 @@ impl ProbeRunner {
             let probe = Arc::clone(&probe);
             async move {
                 let started = Instant::now();
-                let observation = crate::sdk::prober::attempt(&*probe, timeout).await;
+                let observation = crate::sdk::prober::run_attempt(&*probe, timeout).await;
                 (started, Instant::now(), observation)
             }
         };
@@ -438,7 +445,7 @@ impl ProbeRunner {
             // The attempt catches its own panics, so this one came from a destructor.
             Err(_) => {
                 let panicked =
-                    Observation::unknown(CauseKind::LocalResource, "the probe itself failed (a bug: it panicked)");
+                    ProbeObservation::unknown(CauseKind::LocalResource, "the probe itself failed (a bug: it panicked)");
                 (attempt.spawned, Instant::now(), panicked)
             }
         };
@@ -448,7 +455,7 @@ impl ProbeRunner {
         let task_lag = finished.saturating_duration_since(attempt.spawned).saturating_sub(attempt.timeout);
         let lag = loop_lag.max(task_lag);
         if lag > threshold && observation.health() != Health::Up {
-            observation = Observation::unknown(
+            observation = ProbeObservation::unknown(
                 CauseKind::Stalled,
                 format!("the daemon stalled for {} during the check", HumanDuration(lag)),
             );
@@ -456,19 +463,19 @@ impl ProbeRunner {
         let is_healthy = observation.health() == Health::Up && observation.cause().is_none();
         let wait = if is_routine && is_healthy { MAX_REPORT_DELAY } else { Duration::ZERO };
         self.push(
-            RunnerEvent::Report(ProbeReport { probe: attempt.name, index, started, finished, observation }),
+            SchedulerEvent::Report(AttemptReport { probe: attempt.name, index, started, finished, observation }),
             finished + wait,
         );
     }
 
     /// Queues an event to be delivered no later than `deadline`.
-    fn push(&mut self, event: RunnerEvent, deadline: Instant) {
+    fn push(&mut self, event: SchedulerEvent, deadline: Instant) {
         self.flush_at = Some(self.flush_at.map_or(deadline, |current| current.min(deadline)));
         if self.backlog.len() >= MIN_BACKLOG_CAPACITY.max(8 * self.schedule.len()) {
             self.backlog.pop_front();
             self.stats.dropped += 1;
         }
-        self.backlog.push_back(event);
+        self.backlog.push_back(event.into());
     }
 
     fn flush(&mut self) {

@@ -267,13 +267,13 @@ fn phase(name: &ProbeName, interval: Duration) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sdk::traits::Probe;
-    use kernel::model::Observation;
+    use crate::sdk::traits::Prober;
+    use kernel::model::ProbeObservation;
 
     struct PendingProbe;
 
-    impl Probe for PendingProbe {
-        async fn attempt(&self) -> Observation {
+    impl Prober for PendingProbe {
+        async fn attempt(&self) -> ProbeObservation {
             std::future::pending().await
         }
     }

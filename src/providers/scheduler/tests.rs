@@ -4,9 +4,9 @@ use std::time::Instant;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::scheduler::{MAX_IN_FLIGHT, Pace, ProbeReport, ProbeRunner, ProbeSpec, RunnerEvent, RunnerHandle};
+use crate::scheduler::{AttemptReport, MAX_IN_FLIGHT, Pace, ProbeSpec, RunnerHandle, Scheduler, SchedulerEvent};
 use crate::sdk::probe::tests::*;
-use crate::sdk::traits::Probe;
+use crate::sdk::traits::Prober;
 use kernel::model::ProbeName;
 
 enum FakeProbe {
@@ -18,11 +18,11 @@ enum FakeProbe {
     Blocks(Duration),
 }
 
-impl Probe for FakeProbe {
-    async fn attempt(&self) -> Observation {
+impl Prober for FakeProbe {
+    async fn attempt(&self) -> ProbeObservation {
         match self {
-            Self::Up => Observation::up(Duration::ZERO),
-            Self::Refused => Observation::down(CauseKind::ConnectionRefused, ""),
+            Self::Up => ProbeObservation::up(Duration::ZERO),
+            Self::Refused => ProbeObservation::down(CauseKind::ConnectionRefused, ""),
             Self::Hangs => std::future::pending().await,
             Self::Panics => panic!("on purpose"),
             Self::Blocks(time) => {
@@ -46,7 +46,7 @@ fn spec(name: &str, interval: u64, timeout: u64, fake: FakeProbe) -> ProbeSpec {
 
 struct Harness {
     handle: RunnerHandle,
-    events: mpsc::Receiver<RunnerEvent>,
+    events: mpsc::Receiver<SchedulerEvent>,
     cancel: CancellationToken,
     task: tokio::task::JoinHandle<()>,
 }
@@ -54,21 +54,21 @@ struct Harness {
 fn start_runner(probes: Vec<ProbeSpec>) -> Harness {
     let (sender, events) = mpsc::channel(4096);
     let cancel = CancellationToken::new();
-    let (runner, handle) = ProbeRunner::new(sender, cancel.clone());
+    let (runner, handle) = Scheduler::new(sender, cancel.clone());
     handle.replace(probes);
     Harness { handle, events, cancel, task: tokio::spawn(runner.run()) }
 }
 
 impl Harness {
-    async fn next_event(&mut self) -> RunnerEvent {
+    async fn next_event(&mut self) -> SchedulerEvent {
         tokio::time::timeout(LONG_TIMEOUT, self.events.recv()).await.expect("no event came").expect("the runner ended")
     }
 
     /// Returns the next report, skipping `stalled` ones. A loaded machine causes those legitimately, and they have
     /// their own test.
-    async fn next_report(&mut self) -> ProbeReport {
+    async fn next_report(&mut self) -> AttemptReport {
         loop {
-            if let RunnerEvent::Report(report) = self.next_event().await
+            if let SchedulerEvent::Report(report) = self.next_event().await
                 && report.observation.cause().is_none_or(|cause| cause.kind != CauseKind::Stalled)
             {
                 return report;
@@ -76,7 +76,7 @@ impl Harness {
         }
     }
 
-    async fn next_report_of(&mut self, name: &str) -> ProbeReport {
+    async fn next_report_of(&mut self, name: &str) -> AttemptReport {
         loop {
             let report = self.next_report().await;
             if report.probe == ProbeName::from(name) {
@@ -145,12 +145,12 @@ async fn local_stall_is_reported_and_makes_failures_unknown() {
     let mut stalled = None;
     loop {
         match harness.next_event().await {
-            RunnerEvent::Stalled { lasted } => stalled = stalled.max(Some(lasted)),
-            RunnerEvent::Report(report) if report.probe.as_str() == "hangs" => {
+            SchedulerEvent::Stalled { lasted } => stalled = stalled.max(Some(lasted)),
+            SchedulerEvent::Report(report) if report.probe.as_str() == "hangs" => {
                 assert_observed(&report.observation, Health::Unknown, CauseKind::Stalled);
                 break;
             }
-            RunnerEvent::Report(report) => assert_eq!(report.observation.health(), Health::Up),
+            SchedulerEvent::Report(report) => assert_eq!(report.observation.health(), Health::Up),
         }
     }
     assert!(stalled.is_some_and(|lasted| lasted >= Duration::from_millis(400)), "{stalled:?}");
@@ -205,7 +205,7 @@ async fn attempt_spanning_reload_keeps_its_probe() {
     harness.handle.replace(vec![spec("a", 86_400_000, 500, FakeProbe::Up), retained.clone()]);
     // Even a `stalled` report carries the probe's index.
     let report = loop {
-        if let RunnerEvent::Report(report) = harness.next_event().await {
+        if let SchedulerEvent::Report(report) = harness.next_event().await {
             break report;
         }
     };
@@ -214,8 +214,8 @@ async fn attempt_spanning_reload_keeps_its_probe() {
 
 #[tokio::test]
 async fn full_channel_only_drops_reports() {
-    let (sender, mut events) = mpsc::channel(1);
-    let (runner, handle) = ProbeRunner::new(sender, CancellationToken::new());
+    let (sender, mut events) = mpsc::channel::<SchedulerEvent>(1);
+    let (runner, handle) = Scheduler::new(sender, CancellationToken::new());
     handle.replace((0..200).map(|n| spec(&format!("p{n}"), 10, 1000, FakeProbe::Up)).collect());
     let task = AbortOnDropHandle::new(tokio::spawn(runner.run()));
     let started = Instant::now();
@@ -300,4 +300,36 @@ async fn all_probes_detect_closed_listener() {
     wait_for_three_reports_each(&mut harness, 50, Health::Up).await;
     drop(accepting);
     wait_for_three_reports_each(&mut harness, 50, Health::Down).await;
+}
+
+#[tokio::test]
+#[allow(deprecated, reason = "it is a program written against an earlier release")]
+async fn released_runner_reports_a_released_probe_unchanged() {
+    use crate::scheduler::{ProbeRunner, RunnerEvent};
+    use kernel::model::{Facts, Observation};
+
+    struct Fixed(Observation);
+
+    impl crate::sdk::traits::Probe for Fixed {
+        async fn attempt(&self) -> Observation {
+            self.0.clone()
+        }
+    }
+
+    let mut facts = Facts::default();
+    facts.add_other_daemon("other");
+    facts.set_flag(Facts::HELD);
+    let observation = Observation::Up { latency: Duration::ZERO, facts: Some(Box::new(facts)), degraded: None };
+    let (sender, mut events) = mpsc::channel(16);
+    let (runner, handle) = ProbeRunner::new(sender, CancellationToken::new());
+    let probe = Arc::new(Fixed(observation.clone()));
+    handle.replace(vec![ProbeSpec { probe, ..spec("fixed", 20, 1000, FakeProbe::Up) }]);
+    tokio::spawn(runner.run());
+    let report = loop {
+        let event = tokio::time::timeout(LONG_TIMEOUT, events.recv()).await.unwrap().unwrap();
+        if let RunnerEvent::Report(report) = event {
+            break report;
+        }
+    };
+    assert_eq!(report.observation, observation);
 }

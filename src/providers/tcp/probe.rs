@@ -21,9 +21,9 @@ use crate::sdk::prober::resolver::NameResolver;
 use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::prober::tls::{blame_missing_certificate, negotiate, server_name};
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
-use crate::sdk::traits::{AnyProbe, Probe};
+use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, HumanDuration, Observation};
+use kernel::model::{CauseKind, HumanDuration, ProbeObservation};
 
 const TCP_CAUSES: &[CauseRow] = &[
     down(CauseKind::WrongAnswer, "the server closed the connection, and no line matched a step's `expect`"),
@@ -111,8 +111,8 @@ impl Tcp {
     }
 }
 
-impl Probe for Tcp {
-    async fn attempt(&self) -> Observation {
+impl Prober for Tcp {
+    async fn attempt(&self) -> ProbeObservation {
         let addresses = match self.resolver.lookup_port_in(&self.host, self.port, self.family).await {
             Ok(addresses) => addresses,
             Err(error) => return error.into(),
@@ -122,7 +122,7 @@ impl Probe for Tcp {
                 let check = |address| async move { self.check(&[address]).await };
                 Box::pin(probe_all_addresses(&addresses, timeout, check)).await
             }
-            None => self.check(&addresses).await.map_or_else(Observation::from, Observation::up),
+            None => self.check(&addresses).await.map_or_else(ProbeObservation::from, ProbeObservation::up),
         }
     }
 

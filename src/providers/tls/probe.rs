@@ -20,11 +20,11 @@ use crate::sdk::prober::resolver::NameResolver;
 use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::prober::tls::{handshake, server_name};
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
-use crate::sdk::traits::{AnyProbe, Probe};
+use crate::sdk::traits::{AnyProbe, Prober};
 use crate::tcp::dialogue::Dialogue;
 use crate::tcp::probe::split_host_port;
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{Cause, CauseKind, HumanDuration, Observation};
+use kernel::model::{Cause, CauseKind, HumanDuration, ProbeObservation};
 
 const SECONDS_PER_DAY: i64 = 24 * 3600;
 
@@ -94,7 +94,7 @@ impl Tls {
         })
     }
 
-    async fn check_certificate(&self) -> Result<Observation, ProbeError> {
+    async fn check_certificate(&self) -> Result<ProbeObservation, ProbeError> {
         let addresses = self.resolver.lookup_port_in(&self.host, self.port, self.ip_family).await?;
         // Name resolution does not count towards the target's latency.
         let started = Instant::now();
@@ -111,7 +111,7 @@ impl Tls {
         self.check_expiry(stream.get_ref().1.peer_certificates().unwrap_or_default(), latency)
     }
 
-    fn check_expiry(&self, chain: &[CertificateDer<'_>], latency: Duration) -> Result<Observation, ProbeError> {
+    fn check_expiry(&self, chain: &[CertificateDer<'_>], latency: Duration) -> Result<ProbeObservation, ProbeError> {
         let unreadable = || ProbeError::local(CauseKind::Tls, "the end of the certificate's validity cannot be read");
         let now = Timestamp::now().as_second();
         let horizon = now + i64::from(self.days_left) * SECONDS_PER_DAY;
@@ -123,7 +123,7 @@ impl Tls {
             return Err(ProbeError::target(CauseKind::Tls, "the certificate has expired"));
         }
         let mut observation = evaluate_expiry(latency, expires_at, now, self.days_left);
-        if let (Some(issuer), Observation::Up { degraded: Some(cause), .. }) = (issuer, &mut observation) {
+        if let (Some(issuer), ProbeObservation::Up { degraded: Some(cause), .. }) = (issuer, &mut observation) {
             let name = one_line(&common_name(issuer).unwrap_or_default());
             *cause = Cause::new(cause.kind, format!("{}, because that of its issuer \"{name}\" does", cause.detail));
         }
@@ -132,10 +132,10 @@ impl Tls {
 }
 
 /// Returns Up for a currently valid certificate, or degraded if it expires within `days_left`.
-fn evaluate_expiry(latency: Duration, expires_at: i64, now: i64, days_left: u32) -> Observation {
+fn evaluate_expiry(latency: Duration, expires_at: i64, now: i64, days_left: u32) -> ProbeObservation {
     let remaining = expires_at.saturating_sub(now);
     if remaining > i64::from(days_left).saturating_mul(SECONDS_PER_DAY) {
-        return Observation::up(latency);
+        return ProbeObservation::up(latency);
     }
     let when = Timestamp::from_second(expires_at).map(|expires_at| format!(", on {expires_at}")).unwrap_or_default();
     let days = match remaining.div_euclid(SECONDS_PER_DAY) {
@@ -143,12 +143,12 @@ fn evaluate_expiry(latency: Duration, expires_at: i64, now: i64, days_left: u32)
         1 => "in 1 day".to_owned(),
         days => format!("in {days} days"),
     };
-    Observation::degraded(latency, CauseKind::CertificateExpiring, format!("the certificate ends {days}{when}"))
+    ProbeObservation::degraded(latency, CauseKind::CertificateExpiring, format!("the certificate ends {days}{when}"))
 }
 
-impl Probe for Tls {
-    async fn attempt(&self) -> Observation {
-        self.check_certificate().await.unwrap_or_else(Observation::from)
+impl Prober for Tls {
+    async fn attempt(&self) -> ProbeObservation {
+        self.check_certificate().await.unwrap_or_else(ProbeObservation::from)
     }
 }
 

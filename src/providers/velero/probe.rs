@@ -15,10 +15,10 @@ use crate::sdk::config::validators::{validate_file, validate_nonzero};
 use crate::sdk::failure::one_line;
 use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, down, unknown};
 use crate::sdk::prober::classify::ProbeError;
-use crate::sdk::prober::{ProbeBuildError, ProbeContext, check_age, to_observation};
-use crate::sdk::traits::{AnyProbe, Probe};
+use crate::sdk::prober::{ProbeBuildError, ProbeContext, check_age, observation_of};
+use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters, Requirements};
-use kernel::model::{CauseKind, HumanDuration, Observation};
+use kernel::model::{CauseKind, HumanDuration, ProbeObservation};
 
 /// Maximum number of Backups that are listed.
 const MAX_BACKUPS: usize = 5000;
@@ -141,9 +141,9 @@ impl ProbeParameters for VeleroAgeProbe {
     }
 }
 
-impl Probe for VeleroAge {
-    async fn attempt(&self) -> Observation {
+impl Prober for VeleroAge {
+    async fn attempt(&self) -> ProbeObservation {
         let started = Instant::now();
-        to_observation(self.check().await.map(|()| None), started.elapsed())
+        observation_of(self.check().await.map(|()| None), started.elapsed())
     }
 }

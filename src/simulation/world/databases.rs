@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::simulation::model::{Model, ServerAddress, is_initial};
 use crate::simulation::script::Replication;
-use kernel::model::{Epoch, Facts, Follower, Lag, MonoTime, ProbeName, Role, ScenarioSettings, Settings};
+use kernel::model::{Epoch, Follower, Lag, MonoTime, ProbeFacts, ProbeName, Role, ScenarioSettings, Settings};
 
 /// The index of a server.
 pub(super) type ServerId = usize;
@@ -240,13 +240,14 @@ impl Databases {
     }
 
     /// Returns the state that a server reports.
-    pub(super) fn facts(&self, server: ServerId, now: MonoTime) -> Facts {
+    pub(super) fn facts(&self, server: ServerId, now: MonoTime) -> ProbeFacts {
         let (own, offset) = (&self.servers[server], self.offset(server, now));
         let identity = |server: ServerId| Follower { name: Some(server.to_string()), slot: None };
-        let mut common = Facts { offset: Some(offset), history: Some(own.history.to_string()), ..Facts::default() };
-        common.set_epoch(Epoch(own.epoch));
+        let mut common =
+            ProbeFacts { offset: Some(offset), history: Some(own.history.to_string()), ..ProbeFacts::default() };
+        common.epoch = Some(Epoch(own.epoch));
         let Some(source) = own.source else {
-            return Facts {
+            return ProbeFacts {
                 role: Some(Role::Primary),
                 read_only: Some(own.is_fenced),
                 promoted_at: own.promoted_at,
@@ -257,7 +258,7 @@ impl Databases {
         };
         let is_streaming = self.is_streaming(server);
         let time = Duration::from_millis(self.offset(source, now).saturating_sub(offset));
-        Facts {
+        ProbeFacts {
             role: Some(Role::Replica),
             streaming: Some(is_streaming),
             lag: is_streaming.then_some(Lag { time, bytes: None }),

@@ -21,8 +21,8 @@ use super::script::{Action, DAEMON, ScriptEvent, TargetState, When};
 use super::trace::{Kind, Trace};
 use crate::backtest::driver::Environment;
 use kernel::model::{
-    CallOutcome, EffectKind, JournalEntry, JournalRecord, MonoTime, Notice, Now, Observation, ProbeName, RegionName,
-    RunResult, Settings, StepCall, VantageId, WallTime,
+    CallOutcome, EffectKind, JournalEntry, JournalRecord, MonoTime, Notice, Now, ProbeName, ProbeObservation,
+    RegionName, RunResult, Settings, StepCall, VantageId, WallTime,
 };
 use kernel::plan::checked_route;
 use kernel::plan::layout::is_in;
@@ -180,7 +180,7 @@ impl<'a> World<'a> {
 }
 
 impl Environment for World<'_> {
-    fn attempt(&mut self, probe: usize, now: Now) -> (Observation, Duration) {
+    fn attempt(&mut self, probe: usize, now: Now) -> (ProbeObservation, Duration) {
         self.complete_changes(now.mono);
         let name = self.targets.begin_attempt(probe);
         for vantage in self.vantages.iter_mut().filter(|vantage| vantage.is_up) {

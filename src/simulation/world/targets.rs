@@ -8,7 +8,8 @@ use crate::backtest::driver::unmapped_cause;
 use crate::simulation::model::Model;
 use crate::simulation::script::TargetState;
 use kernel::model::{
-    Cause, CauseKind, Facts, MonoTime, Observation, ProbeName, RegionName, Role, ServiceName, Settings, VantageId,
+    Cause, CauseKind, MonoTime, ProbeFacts, ProbeName, ProbeObservation, RegionName, Role, ServiceName, Settings,
+    VantageId,
 };
 
 const LATENCY: Duration = Duration::from_millis(1);
@@ -86,8 +87,8 @@ impl Targets {
     }
 
     /// Returns the result of an attempt that gets no response. It takes the whole timeout, which is the worst case.
-    pub(super) fn time_out(&self, probe: usize) -> (Observation, Duration) {
-        (Observation::down(self.targets[probe].causes[0], ""), self.targets[probe].timeout)
+    pub(super) fn time_out(&self, probe: usize) -> (ProbeObservation, Duration) {
+        (ProbeObservation::down(self.targets[probe].causes[0], ""), self.targets[probe].timeout)
     }
 
     /// Returns the result and the duration of an attempt from a vantage.
@@ -98,13 +99,13 @@ impl Targets {
         model: &Model,
         databases: &Databases,
         now: MonoTime,
-    ) -> (Observation, Duration) {
+    ) -> (ProbeObservation, Duration) {
         let target = &self.targets[probe];
         let view = target.views.iter().find(|(viewer, _)| viewer == vantage);
         let server = databases.behind(&target.name);
         let (mut elapsed, mut degraded) = (Duration::ZERO, None);
         match view.map_or(target.state, |(_, state)| *state) {
-            TargetState::Unknown => return (Observation::unknown(target.causes[2], ""), Duration::ZERO),
+            TargetState::Unknown => return (ProbeObservation::unknown(target.causes[2], ""), Duration::ZERO),
             TargetState::Down => return self.time_out(probe),
             TargetState::Slow(latency) if latency > target.timeout => return self.time_out(probe),
             TargetState::Flaky(every) if target.attempts.is_multiple_of(every) => return self.time_out(probe),
@@ -121,7 +122,7 @@ impl Targets {
             let has_traffic = self.traffic.get(service) == Some(region);
             if model.traits.get(&target.name).is_some_and(|traits| traits.is_route) {
                 let role = Some(if has_traffic { Role::Primary } else { Role::Replica });
-                facts = Some(Box::new(Facts { role, ..Facts::default() }));
+                facts = Some(Box::new(ProbeFacts { role, ..ProbeFacts::default() }));
             } else if !has_traffic {
                 failure = Some(CauseKind::WrongAnswer);
             }
@@ -135,8 +136,8 @@ impl Targets {
             }
         }
         let observation = match failure {
-            Some(kind) => Observation::Down { cause: Cause::new(kind, ""), facts },
-            None => Observation::Up { latency: elapsed.max(LATENCY), facts, degraded },
+            Some(kind) => ProbeObservation::Down { cause: Cause::new(kind, ""), facts },
+            None => ProbeObservation::Up { latency: elapsed.max(LATENCY), facts, degraded },
         };
         (observation, elapsed)
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kernel::journal::state::ledger::Ledger;
-use kernel::model::{BallotVote, Drills, Now, Observation, ProbeName, Settings, WitnessSettings};
+use kernel::model::{BallotVote, Drills, Now, ProbeName, ProbeObservation, Settings, WitnessSettings};
 use kernel::{Engine, EngineEvent, ReceivedVote};
 
 /// A witness, or another member.
@@ -39,8 +39,8 @@ impl Vantage {
         daemon.witnesses.iter().map(create).collect()
     }
 
-    pub(super) fn observe(&mut self, probe: ProbeName, observation: Observation, now: Now) {
-        self.engine.defer(now, EngineEvent::Observed { probe, started: now.mono, observation });
+    pub(super) fn observe(&mut self, probe: ProbeName, observation: ProbeObservation, now: Now) {
+        self.engine.defer(now, EngineEvent::Probed { probe, started: now.mono, observation });
     }
 
     /// Returns the vantage's current votes.

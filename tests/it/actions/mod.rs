@@ -116,10 +116,10 @@ impl ActionUnderTest {
 
     /// Describes what the step's `route` probe reports, such as `routed, epoch 5`.
     pub async fn traffic(&self) -> String {
-        let observation = self.route_probe.as_ref().expect("a routing step").attempt().await;
+        let observation = self.route_probe.as_ref().expect("a routing step").attempt_typed().await;
         let Some(facts) = observation.facts() else { return observation.health().to_string().to_lowercase() };
         let state = if facts.role == Some(kernel::model::Role::Primary) { "routed" } else { "not routed" };
-        facts.epoch().map_or_else(|| state.to_owned(), |epoch| format!("{state}, epoch {epoch}"))
+        facts.epoch.map_or_else(|| state.to_owned(), |epoch| format!("{state}, epoch {epoch}"))
     }
 
     /// Sets the epoch.

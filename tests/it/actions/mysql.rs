@@ -3,7 +3,7 @@
 use std::sync::{Arc, mpsc};
 
 use anyhow::{Context, Result, ensure};
-use kernel::model::{Facts, Role, Verified};
+use kernel::model::{ProbeFacts, Role, Symptom, Verified};
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 use providers::sdk::action::progress::with_progress;
@@ -394,13 +394,13 @@ async fn mariadb_replica_is_rebuilt_for_its_own_writes_but_not_for_those_of_its_
     writable_replica_then_empty_primary(Product::Mariadb).await
 }
 
-async fn facts(server: &Mysql) -> Facts {
+async fn facts(server: &Mysql) -> ProbeFacts {
     expect_facts(&build_probe(json!({ "mysql": { "url": server.url() } }))).await
 }
 
 async fn wait_until_broken(replica: &Mysql) -> Result<()> {
     eventually(WAIT_TIMEOUT, "replication to be broken", async || {
-        ensure!(facts(replica).await.has_flag(Facts::REPLICATION_BROKEN));
+        ensure!(facts(replica).await.has(Symptom::ReplicationBroken));
         Ok(())
     })
     .await
@@ -438,16 +438,16 @@ async fn hold_fence_and_broken_link(product: Product) -> Result<()> {
     let fence = action("fence", json!({ "url": primary.url() }));
     restart_with(&mut primary, "read_only\nbinlog_ignore_db=billing").await?;
     let held = facts(&primary).await;
-    assert_eq!((held.role, held.read_only, held.has_flag(Facts::HELD)), (Some(Role::Primary), Some(true), true));
+    assert_eq!((held.role, held.read_only, held.has(Symptom::Held)), (Some(Role::Primary), Some(true), true));
     fence.run().await?;
-    assert!(!facts(&primary).await.has_flag(Facts::HELD));
+    assert!(!facts(&primary).await.has(Symptom::Held));
     replica.sql("STOP REPLICA; START REPLICA").await?;
     lift(&primary, 6).run().await?;
     primary.write(1).await?;
     let urls = json!({ "url": replica.url(), "source": primary.url() });
     action("catch_up", urls.clone()).verify().await?;
     primary.sql("SET GLOBAL read_only = 1").await?;
-    assert!(!facts(&primary).await.has_flag(Facts::HELD));
+    assert!(!facts(&primary).await.has(Symptom::Held));
     assert_contains(&expect_impossible(lift(&primary, 5).observe().await)?, "fenced by epoch 6");
     lift(&primary, 7).run().await?;
 
@@ -468,7 +468,7 @@ async fn hold_fence_and_broken_link(product: Product) -> Result<()> {
     expect_in_progress(rejoin.observe().await)?;
     assert_contains(&expect_not_yet(rejoin.verify_once().await)?, "cannot reach its source");
     replica.sql("STOP REPLICA").await?;
-    assert!(!facts(&replica).await.has_flag(Facts::REPLICATION_BROKEN));
+    assert!(!facts(&replica).await.has(Symptom::ReplicationBroken));
     rejoin.run().await?;
 
     replica.sql("SET GLOBAL read_only = 0; SET sql_log_bin = 0; INSERT INTO shop.writes VALUES (2); SET GLOBAL read_only = 1").await?;
@@ -565,7 +565,7 @@ async fn replica_with_reused_gtid_is_reported_and_rebuilt(product: Product) -> R
     let wait_for_flag = async |expected: bool| {
         eventually(WAIT_TIMEOUT, "the comparison", async || {
             expect_facts(&source).await;
-            ensure!(expect_facts(&standby).await.has_flag(Facts::DIVERGED) == expected, "it is not {expected}");
+            ensure!(expect_facts(&standby).await.has(Symptom::Diverged) == expected, "it is not {expected}");
             Ok(())
         })
         .await

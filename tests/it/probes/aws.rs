@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Result;
 use providers::sdk::clients::Clients;
 use providers::sdk::config::Limits;
-use providers::sdk::prober::{ProbeClients, ProbeContext, attempt};
+use providers::sdk::prober::{ProbeClients, ProbeContext, run_attempt};
 use providers::sdk::traits::AnyProbe;
 use serde_json::{Value, json};
 
@@ -18,7 +18,7 @@ use crate::fleet::aws::cbor::AwsCbor;
 use crate::fleet::aws::moto::{Fault, FaultKind, Moto, SECRET_KEY};
 use crate::fleet::merged;
 use crate::fleet::port;
-use kernel::model::{CauseKind, Health, Observation};
+use kernel::model::{CauseKind, Health, ProbeObservation};
 
 const EAST: &str = "us-east-1";
 
@@ -44,7 +44,7 @@ async fn assert_probe_reports(probe: &Arc<dyn AnyProbe>, health: Health, kind: C
 }
 
 /// Returns the detail of the observation's cause, and asserts that it contains no secret.
-fn cause_detail(observation: &Observation) -> String {
+fn cause_detail(observation: &ProbeObservation) -> String {
     let text = observation.cause().map(|cause| cause.detail.clone()).unwrap_or_default();
     assert!(!text.contains(SECRET_KEY) && !text.contains(CANARY), "{text}");
     text
@@ -72,7 +72,7 @@ async fn assert_api_errors_are_unknown(moto: &Moto, probe: &Arc<dyn AnyProbe>, s
         moto.clear_faults().await?;
     }
     moto.inject_fault(Fault::new(FaultKind::Hang).service(service)).await?;
-    let observation = attempt(&**probe, SHORT_TIMEOUT).await;
+    let observation = run_attempt(&**probe, SHORT_TIMEOUT).await;
     assert_observed(&observation, Health::Unknown, CauseKind::ControlPlane);
     moto.clear_faults().await
 }
@@ -227,7 +227,7 @@ async fn probes_share_rate_limit_with_plans() -> Result<()> {
         aws_probe_with_timeout(&clients, SHORT_TIMEOUT, json!({ "rds": { "region": EAST, "instance": "shop" } }));
     // A plan takes this second's only call before the probe does.
     clients.pace(providers::sdk::clients::Api::Rds, std::time::Instant::now() + WAIT_TIMEOUT).await?;
-    let observation = attempt(&*shop, SHORT_TIMEOUT).await;
+    let observation = run_attempt(&*shop, SHORT_TIMEOUT).await;
     assert_observed(&observation, Health::Unknown, CauseKind::LocalThrottled);
     assert!(moto.calls_of("DescribeDBInstances").await?.is_empty(), "AWS was asked without a place in the limit");
     Ok(())

@@ -242,10 +242,10 @@ async fn rds_probe_reports_the_epoch_and_a_primary_that_nothing_follows() -> Res
     let east = json!({ "region": "us-east-1", "instance": "shop" });
     let west = json!({ "region": WEST, "instance": "shop-replica" });
     let facts = facts_of(&east).await;
-    assert_eq!((facts.epoch(), facts.streaming), (Some(Epoch(0)), None));
+    assert_eq!((facts.epoch, facts.streaming), (Some(Epoch(0)), None));
 
     ActionUnderTest::new("rds.promote_read_replica", west.clone(), &aws_clients(moto.port())).run().await?;
-    assert_eq!(facts_of(&west).await.epoch(), Some(Epoch(5)));
+    assert_eq!(facts_of(&west).await.epoch, Some(Epoch(5)));
     assert_eq!(facts_of(&east).await.streaming, Some(false));
 
     let engine = ("Engine", "aurora-postgresql");
@@ -263,6 +263,6 @@ async fn rds_probe_reports_the_epoch_and_a_primary_that_nothing_follows() -> Res
     let writer = [cluster, engine, ("DBInstanceIdentifier", "restored-1"), ("DBInstanceClass", "db.r6g.large")];
     moto.query("rds", WEST, "CreateDBInstance", &writer).await?;
     let facts = facts_of(&json!({ "region": WEST, "cluster": "restored", "global_cluster": "world" })).await;
-    assert_eq!((facts.epoch(), facts.streaming), (Some(Epoch(3)), Some(false)));
+    assert_eq!((facts.epoch, facts.streaming), (Some(Epoch(3)), Some(false)));
     Ok(())
 }

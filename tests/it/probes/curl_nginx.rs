@@ -105,13 +105,13 @@ impl Site {
         Ok(run(self.dir.path(), "curl", &arguments)?.status.success())
     }
 
-    async fn observe(&self, kind: &str, mut parameters: Value, authority: &str, more: Value) -> Observation {
+    async fn observe(&self, kind: &str, mut parameters: Value, authority: &str, more: Value) -> ProbeObservation {
         parameters["ca_file"] = json!(self.dir.path().join(format!("{authority}.pem")));
         parameters.as_object_mut().expect("a table").extend(more.as_object().expect("a table").clone());
         observe(&build_probe(json!({ kind: parameters }))).await
     }
 
-    async fn http(&self, server: &str, path: &str, authority: &str, more: Value) -> Observation {
+    async fn http(&self, server: &str, path: &str, authority: &str, more: Value) -> ProbeObservation {
         let parameters = json!({ "url": format!("https://shop.example{path}"), "connect_to": self.address(server) });
         self.observe("http", parameters, authority, more).await
     }

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use providers::sdk::prober::attempt;
+use providers::sdk::prober::run_attempt;
 use serde_json::json;
 
 use super::{LONG_TIMEOUT, SHORT_TIMEOUT, build_probe};
-use kernel::model::{Health, Observation};
+use kernel::model::{Health, ProbeObservation};
 
 /// Environment variable: the host that the inner run probes.
 const HOST_ENV: &str = "FAILOVERD_TEST_ICMP_HOST";
@@ -41,8 +41,8 @@ fn observe_in_namespace(setup: &str, capabilities: &str, host: &str) -> String {
 const ALL_CAPABILITIES: &str = "--";
 const WITHOUT_NET_RAW: &str = "--bounding-set -net_raw --inh-caps -net_raw --";
 
-async fn ping(host: &str, timeout: Duration) -> Observation {
-    attempt(&*build_probe(json!({ "icmp": { "host": host } })), timeout).await
+async fn ping(host: &str, timeout: Duration) -> ProbeObservation {
+    run_attempt(&*build_probe(json!({ "icmp": { "host": host } })), timeout).await
 }
 
 /// The inner run, inside the namespace.

@@ -10,7 +10,7 @@ use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Node;
 use kube::Api;
 use kube::api::{Patch, PatchParams, PostParams};
-use providers::sdk::prober::attempt;
+use providers::sdk::prober::run_attempt;
 use providers::sdk::traits::AnyProbe;
 use serde_json::{Value, json};
 
@@ -173,8 +173,8 @@ async fn only_readyz_reports_api_outage_as_down_on_real_api_server() -> Result<(
     assert_healthy(&ready).await;
     assert_healthy(&api).await;
     proxy.set(Mode::Blackhole).await?;
-    assert_observed(&attempt(&*ready, SHORT_TIMEOUT).await, Health::Down, CauseKind::Timeout);
-    assert_observed(&attempt(&*api, SHORT_TIMEOUT).await, Health::Unknown, CauseKind::ControlPlane);
+    assert_observed(&run_attempt(&*ready, SHORT_TIMEOUT).await, Health::Down, CauseKind::Timeout);
+    assert_observed(&run_attempt(&*api, SHORT_TIMEOUT).await, Health::Unknown, CauseKind::ControlPlane);
     proxy.set(Mode::Pass).await?;
     assert_healthy(&ready).await;
 
@@ -216,7 +216,7 @@ async fn hanging_credential_plugin_is_unknown() -> Result<()> {
     std::fs::write(&kubeconfig, text.to_string())?;
     let ready = kube_probe(&kubeconfig, "kubernetes", json!({ "readyz": true }));
     for _ in 0..4 {
-        assert_observed(&attempt(&*ready, SHORT_TIMEOUT).await, Health::Unknown, CauseKind::LocalCredentials);
+        assert_observed(&run_attempt(&*ready, SHORT_TIMEOUT).await, Health::Unknown, CauseKind::LocalCredentials);
     }
     assert_eq!(std::fs::read_to_string(&started)?, "once\n");
     Ok(())

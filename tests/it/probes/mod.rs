@@ -20,10 +20,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use providers::ProbeKind;
-use providers::sdk::prober::{ProbeClients, ProbeContext, attempt};
+use providers::sdk::prober::{ProbeClients, ProbeContext, run_attempt};
 use providers::sdk::traits::AnyProbe;
 
-use kernel::model::{CauseKind, Facts, Health, Observation};
+use kernel::model::{CauseKind, Health, ProbeFacts, ProbeObservation};
 
 /// Long enough for a loaded machine. Passing tests never wait this long.
 const LONG_TIMEOUT: Duration = Duration::from_secs(20);
@@ -44,18 +44,18 @@ pub fn build_probe(value: serde_json::Value) -> Arc<dyn AnyProbe> {
     parse_kind(value).build(&probe_context(LONG_TIMEOUT)).expect("it can be built").into()
 }
 
-async fn observe(probe: &Arc<dyn AnyProbe>) -> Observation {
-    attempt(&**probe, LONG_TIMEOUT).await
+async fn observe(probe: &Arc<dyn AnyProbe>) -> ProbeObservation {
+    run_attempt(&**probe, LONG_TIMEOUT).await
 }
 
-pub async fn expect_facts(probe: &Arc<dyn AnyProbe>) -> Facts {
+pub async fn expect_facts(probe: &Arc<dyn AnyProbe>) -> ProbeFacts {
     let observation = observe(probe).await;
     assert_eq!(observation.health(), Health::Up, "{observation:?}");
     observation.facts().cloned().expect("it says something of itself")
 }
 
 #[track_caller]
-fn assert_observed(observation: &Observation, health: Health, kind: CauseKind) {
+fn assert_observed(observation: &ProbeObservation, health: Health, kind: CauseKind) {
     assert_eq!(
         (observation.health(), observation.cause().map(|cause| cause.kind)),
         (health, Some(kind)),
@@ -68,12 +68,12 @@ fn assert_observed(observation: &Observation, health: Health, kind: CauseKind) {
 async fn assert_times_out(probe: &Arc<dyn AnyProbe>) {
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
-        let observation = attempt(&**probe, SHORT_TIMEOUT).await;
+        let observation = run_attempt(&**probe, SHORT_TIMEOUT).await;
         if observation.health() != Health::Up {
             assert_observed(&observation, Health::Down, CauseKind::Timeout);
             break;
         }
         assert!(Instant::now() < deadline, "it still answers: {observation:?}");
     }
-    assert_observed(&attempt(&**probe, SHORT_TIMEOUT).await, Health::Down, CauseKind::Timeout);
+    assert_observed(&run_attempt(&**probe, SHORT_TIMEOUT).await, Health::Down, CauseKind::Timeout);
 }

@@ -2,8 +2,8 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use providers::scheduler::{ProbeRunner, ProbeSpec, RunnerEvent};
-use providers::sdk::prober::attempt;
+use providers::scheduler::{ProbeSpec, Scheduler, SchedulerEvent};
+use providers::sdk::prober::run_attempt;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -17,7 +17,7 @@ use crate::fleet::eventually;
 use crate::fleet::inject::proxy::{Mode, Proxy};
 use crate::fleet::inject::small_disk::SmallDisk;
 use crate::fleet::servers::postgres::{PASSWORD, PgOptions, Postgres, StandbyOptions};
-use kernel::model::{CauseKind, Facts, Follower, Health, Lag, Role};
+use kernel::model::{CauseKind, Follower, Health, Lag, Role, Symptom};
 
 /// Crash recovery replays the server's own WAL, as a standby replays its primary's. The probe must not mistake that for
 /// a promotion point or for inherited commits.
@@ -358,7 +358,7 @@ async fn custom_query_decides_health_and_is_cancelled_on_timeout() -> Result<()>
     );
     expect_facts(&build_probe(with_query("SELECT generate_series(1, 100000) -- many rows"))).await;
     let slow = parse_kind(with_query("SELECT pg_sleep(60)")).build(&probe_context(SHORT_TIMEOUT))?;
-    assert_observed(&attempt(&*slow, SHORT_TIMEOUT * 4).await, Health::Down, CauseKind::Timeout);
+    assert_observed(&run_attempt(&*slow, SHORT_TIMEOUT * 4).await, Health::Down, CauseKind::Timeout);
     eventually(LONG_TIMEOUT, "the query to end", async || {
         let sql = "SELECT count(*) FROM pg_stat_activity WHERE query LIKE '%pg_sleep(60)%' AND state = 'active' AND pid <> pg_backend_pid()";
         let still_running = primary.value(sql).await?;
@@ -401,7 +401,7 @@ async fn full_disk_is_found_once_transactions_fail() -> Result<()> {
     let probe = build_probe(json!({ "postgres": { "url": primary.url() } }));
     eventually(LONG_TIMEOUT * 3, "the full disk to be found", async || {
         ensure!(primary.sql("SELECT 1 / 0").await.is_err());
-        ensure!(expect_facts(&probe).await.has_flag(Facts::STORAGE_FULL));
+        ensure!(expect_facts(&probe).await.has(Symptom::StorageFull));
         Ok(())
     })
     .await?;
@@ -429,7 +429,7 @@ async fn clusters_have_distinct_identifiers() -> Result<()> {
 async fn closed_connection_triggers_immediate_attempt() -> Result<()> {
     let mut primary = Postgres::primary(PgOptions::default()).await?;
     let (sender, mut events) = tokio::sync::mpsc::channel(64);
-    let (runner, handle) = ProbeRunner::new(sender, CancellationToken::new());
+    let (runner, handle) = Scheduler::new(sender, CancellationToken::new());
     let mut context = probe_context(LONG_TIMEOUT);
     context.nudge = Some(handle.recheck_trigger(&"db".into()));
     let minute = Duration::from_secs(60);
@@ -444,7 +444,7 @@ async fn closed_connection_triggers_immediate_attempt() -> Result<()> {
     let task = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(runner.run()));
     handle.probe_now(&"db".into());
     let mut report = async || loop {
-        if let Some(RunnerEvent::Report(report)) = tokio::time::timeout(LONG_TIMEOUT, events.recv()).await? {
+        if let Some(SchedulerEvent::Report(report)) = tokio::time::timeout(LONG_TIMEOUT, events.recv()).await? {
             return anyhow::Ok(report);
         }
     };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use providers::sdk::prober::attempt;
+use providers::sdk::prober::run_attempt;
 use providers::sdk::traits::AnyProbe;
 use serde_json::{Value, json};
 
@@ -117,7 +117,7 @@ async fn unreachable_prometheus_is_unknown() -> Result<()> {
     })
     .await?;
     proxy.set(Mode::Blackhole).await?;
-    assert_observed(&attempt(&*probe, SHORT_TIMEOUT).await, Health::Unknown, CauseKind::ControlPlane);
+    assert_observed(&run_attempt(&*probe, SHORT_TIMEOUT).await, Health::Unknown, CauseKind::ControlPlane);
     proxy.set(Mode::Refuse).await?;
     assert_observed(&observe(&probe).await, Health::Unknown, CauseKind::ControlPlane);
     Ok(())

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::{LONG_TIMEOUT, assert_observed, assert_times_out, build_probe, expect_facts, observe};
 use crate::fleet::eventually;
 use crate::fleet::servers::redis::{Redis, RedisOptions};
-use kernel::model::{CauseKind, Facts, Health, Role};
+use kernel::model::{CauseKind, Health, Role, Symptom};
 
 #[tokio::test]
 async fn reports_role_and_link_state() -> Result<()> {
@@ -202,7 +202,7 @@ async fn primary_that_refuses_all_writes_for_want_of_memory_is_found() -> Result
     let probe = build_probe(json!({ "redis": { "url": primary.url() } }));
     eventually(LONG_TIMEOUT * 2, "the refusals to be found", async || {
         ensure!(primary.call::<()>(&["SET", "order", "1"]).await.is_err());
-        ensure!(expect_facts(&probe).await.has_flag(Facts::STORAGE_FULL));
+        ensure!(expect_facts(&probe).await.has(Symptom::StorageFull));
         Ok(())
     })
     .await

@@ -3,7 +3,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use providers::scheduler::{ProbeRunner, ProbeSpec, RunnerEvent};
+use providers::scheduler::{ProbeSpec, Scheduler, SchedulerEvent};
 use providers::sdk::prober::{ProbeClients, ProbeContext};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -63,7 +63,7 @@ async fn thousand_probes_keep_interval_while_one_hangs() -> Result<()> {
         .collect();
     let rss_built = resident_kib()?;
     let (sender, mut events) = tokio::sync::mpsc::channel(4096);
-    let (runner, handle) = ProbeRunner::new(sender, CancellationToken::new());
+    let (runner, handle) = Scheduler::new(sender, CancellationToken::new());
     handle.replace(specs?);
     let _task = AbortOnDropHandle::new(tokio::spawn(runner.run()));
     let mut starts: HashMap<usize, Vec<Instant>> = HashMap::new();
@@ -71,7 +71,7 @@ async fn thousand_probes_keep_interval_while_one_hangs() -> Result<()> {
     let deadline = Instant::now() + interval * 4;
     while let Ok(event) = tokio::time::timeout(deadline.saturating_duration_since(Instant::now()), events.recv()).await
     {
-        if let Some(RunnerEvent::Report(report)) = event {
+        if let Some(SchedulerEvent::Report(report)) = event {
             // A starved machine may correctly yield a stalled result. A responding server must never be Down, and a
             // silent one never Up.
             let stalled = report.observation.cause().is_some_and(|cause| cause.kind == CauseKind::Stalled);

@@ -58,9 +58,9 @@ async fn cloudnativepg_undoes_a_demotion_and_guards_a_clone() -> Result<()> {
     let settings = json!({ "cloudnativepg": merged(west.clone(), json!({ "url": west_url })) });
     only_independent_daemons_notice_each_other(&settings).await?;
     let probe = build_probe(settings);
-    assert_eq!(expect_facts(&probe).await.epoch(), Some(Epoch(0)));
+    assert_eq!(expect_facts(&probe).await.epoch, Some(Epoch(0)));
     action("promote", &west, json!({ "url": west_url })).run().await?;
-    assert_eq!(expect_facts(&probe).await.epoch(), Some(Epoch(5)));
+    assert_eq!(expect_facts(&probe).await.epoch, Some(Epoch(5)));
     assert!(expect_impossible(demote.observe().await)?.contains("is a primary already"));
     let rejoin = |reuse: bool| {
         action("rejoin", &east, json!({ "url": east_url, "primary": west, "source": west_url, "reuse_archive": reuse }))

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result, ensure};
 use kernel::model::{Epoch, Role};
 use providers::ProbeKind;
-use providers::sdk::prober::{ProbeClients, ProbeContext, attempt};
+use providers::sdk::prober::{ProbeClients, ProbeContext, run_attempt};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
@@ -105,10 +105,10 @@ async fn patroni_fence_outlasts_a_local_failover_and_a_paused_cluster_is_promote
     let probe = kind.build(&ProbeContext::new(ProbeClients::system(), WAIT_TIMEOUT))?;
     let wait_for_primary = async |is_read_only: bool, epoch: u64| {
         let check = async || {
-            let observation = attempt(&*probe, WAIT_TIMEOUT).await;
+            let observation = run_attempt(&*probe, WAIT_TIMEOUT).await;
             let facts = observation.facts().with_context(|| format!("{observation:?}"))?;
             ensure!((facts.role, facts.read_only) == (Some(Role::Primary), Some(is_read_only)), "{facts:?}");
-            ensure!(facts.epoch() == Some(Epoch(epoch)) && facts.identity().is_some(), "{facts:?}");
+            ensure!(facts.epoch == Some(Epoch(epoch)) && facts.identity().is_some(), "{facts:?}");
             Ok(())
         };
         east.wait_for("the probe to find the primary", check).await
@@ -133,7 +133,7 @@ async fn patroni_fence_outlasts_a_local_failover_and_a_paused_cluster_is_promote
     let writable = crate::probes::expect_facts(&crate::probes::build_probe(json!({ "patroni": own }))).await;
     action("patroni.fence", json!({ "cluster": own["cluster"], "demote": true })).run().await?;
     wait_for_primary(true, 5).await?;
-    let fenced = attempt(&*probe, WAIT_TIMEOUT).await.facts().cloned().context("no facts")?;
+    let fenced = run_attempt(&*probe, WAIT_TIMEOUT).await.facts().cloned().context("no facts")?;
     ensure!(fenced.offset >= writable.offset, "{fenced:?} {writable:?}");
     action("patroni.promote", own.clone()).at_epoch(6).run().await?;
     wait_for_primary(false, 6).await?;

@@ -12,7 +12,7 @@ use crate::daemon::delivery::open_alerts::OpenAlerts;
 use crate::daemon::delivery::route::ReceiverKind;
 use crate::store::SqliteState;
 use kernel::model::access::Role;
-use kernel::model::{AlertCause, Audience, CauseKind, Health, JournalRecord, MonoTime, Now, Observation, Term};
+use kernel::model::{AlertCause, Audience, CauseKind, Health, JournalRecord, MonoTime, Now, ProbeObservation, Term};
 use kernel::{Command, Engine, EngineEffect, EngineEvent};
 use providers::notify::NotifyFrom;
 use providers::sdk::traits::{AnyNotifier, Notifier, SendError, SendErrorKind};
@@ -278,11 +278,11 @@ impl Daemon {
             self.now = Now { mono: self.now.mono + second, wall: self.now.wall + second };
             for probe in self.engine.settings().probes.clone() {
                 let observation = match self.health.get(probe.name.as_str()) {
-                    Some(Health::Down) => Observation::down(CauseKind::Timeout, "no response"),
-                    Some(Health::Unknown) => Observation::unknown(CauseKind::LocalResource, "no socket"),
-                    _ => Observation::up(Duration::ZERO),
+                    Some(Health::Down) => ProbeObservation::down(CauseKind::Timeout, "no response"),
+                    Some(Health::Unknown) => ProbeObservation::unknown(CauseKind::LocalResource, "no socket"),
+                    _ => ProbeObservation::up(Duration::ZERO),
                 };
-                self.handle(EngineEvent::Observed { probe: probe.name, started: self.now.mono, observation });
+                self.handle(EngineEvent::Probed { probe: probe.name, started: self.now.mono, observation });
             }
             self.handle(EngineEvent::Tick);
             let queue = self.alerts.reconcile(&self.engine, self.now, &self.notices);

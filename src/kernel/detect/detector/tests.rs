@@ -9,19 +9,19 @@ fn at(seconds: u64) -> MonoTime {
     MonoTime::ZERO + Duration::from_secs(seconds)
 }
 
-fn up() -> Observation {
-    Observation::up(Duration::from_millis(1))
+fn up() -> ProbeObservation {
+    ProbeObservation::up(Duration::from_millis(1))
 }
 
-fn down() -> Observation {
-    Observation::down(CauseKind::ConnectionRefused, "")
+fn down() -> ProbeObservation {
+    ProbeObservation::down(CauseKind::ConnectionRefused, "")
 }
 
-fn unknown() -> Observation {
-    Observation::unknown(CauseKind::LocalResource, "")
+fn unknown() -> ProbeObservation {
+    ProbeObservation::unknown(CauseKind::LocalResource, "")
 }
 
-fn feed(detector: &mut Detector, observations: &[Observation]) -> Option<Health> {
+fn feed(detector: &mut Detector, observations: &[ProbeObservation]) -> Option<Health> {
     let from = detector.latest.as_ref().map_or(0, |latest| latest.started.0 / 1_000_000_000);
     for (index, observation) in observations.iter().enumerate() {
         detector.observe(at(from + 1 + index as u64), observation.clone());
@@ -44,7 +44,7 @@ fn falls_after_consecutive_failures() {
 #[test]
 fn degraded_uses_hysteresis_and_stays_up() {
     let mut detector = detector(2, 2);
-    let degraded = || Observation::degraded(Duration::from_millis(1), CauseKind::Slow, "");
+    let degraded = || ProbeObservation::degraded(Duration::from_millis(1), CauseKind::Slow, "");
     assert_eq!(feed(&mut detector, &[up(), degraded()]), Some(Health::Up));
     assert!(!detector.is_degraded(), "once is not enough");
     assert_eq!(feed(&mut detector, &[degraded()]), Some(Health::Up));
@@ -91,7 +91,7 @@ fn late_and_duplicate_observations_are_dropped() {
 #[test]
 fn reports_only_real_changes() {
     use Change::{Changed, Same};
-    let degraded = || Observation::degraded(Duration::from_millis(1), CauseKind::Slow, "");
+    let degraded = || ProbeObservation::degraded(Duration::from_millis(1), CauseKind::Slow, "");
     let mut detector = detector(2, 2);
     let steps = [
         (up(), Changed, false),
@@ -135,11 +135,11 @@ fn since_is_the_concluding_observation() {
 #[test]
 fn lag_samples_are_bounded() {
     let mut detector = detector(2, 2);
-    let lagging = |seconds| Observation::Up {
+    let lagging = |seconds| ProbeObservation::Up {
         latency: Duration::from_millis(1),
-        facts: Some(Box::new(Facts {
+        facts: Some(Box::new(ProbeFacts {
             lag: Some(Lag { time: Duration::from_secs(seconds), bytes: None }),
-            ..Facts::default()
+            ..ProbeFacts::default()
         })),
         degraded: None,
     };

@@ -48,7 +48,7 @@ impl Position {
 }
 
 impl Positions {
-    pub(crate) fn record(&mut self, at: MonoTime, facts: &crate::model::Facts) {
+    pub(crate) fn record(&mut self, at: MonoTime, facts: &crate::model::ProbeFacts) {
         let reached = facts.replay_ended_at.or(facts.promoted_at);
         if reached.is_some() || facts.role == Some(Role::Replica) {
             self.promoted = reached;
@@ -95,7 +95,7 @@ impl Positions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Facts;
+    use crate::model::ProbeFacts;
 
     fn at(seconds: u64) -> MonoTime {
         MonoTime::ZERO + Duration::from_secs(seconds)
@@ -105,7 +105,7 @@ mod tests {
     fn from_samples(positions: &[(u64, u64)]) -> Positions {
         let mut tracker = Positions::default();
         for (seconds, offset) in positions {
-            tracker.record(at(*seconds), &Facts { offset: Some(*offset), ..Facts::default() });
+            tracker.record(at(*seconds), &ProbeFacts { offset: Some(*offset), ..ProbeFacts::default() });
         }
         tracker
     }
@@ -130,12 +130,12 @@ mod tests {
 
     #[test]
     fn promotion_offset_is_kept_until_demotion() {
-        let facts = |role, promoted_at, offset| Facts {
+        let facts = |role, promoted_at, offset| ProbeFacts {
             role: Some(role),
             promoted_at,
             offset: Some(offset),
             transaction: Some(offset / 100),
-            ..Facts::default()
+            ..ProbeFacts::default()
         };
         let mut positions = Positions::default();
         positions.record(at(1), &facts(Role::Replica, None, 700));

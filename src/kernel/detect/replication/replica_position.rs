@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{Facts, MonoTime};
+use crate::model::{MonoTime, ProbeFacts};
 
 /// A replica's position at its last observation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,7 +32,7 @@ impl ReplicaPosition {
     ///
     /// A replica on a diverged timeline reconnects repeatedly, receives the log each time and cannot replay it. So
     /// received bytes count only up to the first observation after a stream ended, or once they are replayed.
-    pub(crate) fn next(previous: Option<Self>, at: MonoTime, offset: u64, facts: &Facts) -> Self {
+    pub(crate) fn next(previous: Option<Self>, at: MonoTime, offset: u64, facts: &ProbeFacts) -> Self {
         let replayed = offset.saturating_sub(facts.to_replay.and_then(|lag| lag.bytes).unwrap_or_default());
         let is_streaming = facts.streaming != Some(false);
         let proven = match &previous {

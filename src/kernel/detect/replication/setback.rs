@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{Facts, MonoTime, Role};
+use crate::model::{MonoTime, ProbeFacts, Role};
 
 /// The last time that a primary went backwards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,14 +23,14 @@ pub(crate) enum SetbackKind {
 /// True if a cluster with a new identity goes on where the old one stopped. `pg_upgrade` carries over the next
 /// transaction ID and the position in the log, and a new cluster begins both from the start.
 /// <https://github.com/postgres/postgres/blob/master/src/bin/pg_upgrade/pg_upgrade.c> (`copy_xact_xlog_xid`)
-pub(super) fn continues(old: &Facts, new: &Facts) -> bool {
+pub(super) fn continues(old: &ProbeFacts, new: &ProbeFacts) -> bool {
     let is_further = |old: Option<u64>, new: Option<u64>| old.is_some() && old <= new;
     is_further(old.transaction, new.transaction) && is_further(old.offset, new.offset)
 }
 
 impl Setback {
     /// Compares two consecutive reports of one server.
-    pub(crate) fn between(before: &Facts, after: &Facts, at: MonoTime) -> Option<Self> {
+    pub(crate) fn between(before: &ProbeFacts, after: &ProbeFacts, at: MonoTime) -> Option<Self> {
         if before.role != Some(Role::Primary) {
             return None;
         }

@@ -145,16 +145,16 @@ mod tests {
 
     use super::*;
     use crate::model::fixtures;
-    use crate::model::{CauseKind, Observation, ProbeSettings};
+    use crate::model::{CauseKind, ProbeObservation, ProbeSettings};
 
     fn local_detector(health: Health) -> Detector {
         let mut detector = Detector::new(ProbeSettings { fall: 1, rise: 1, ..fixtures::probe("api") });
         detector.observe(
             MonoTime(1),
             match health {
-                Health::Up => Observation::up(Duration::ZERO),
-                Health::Down => Observation::down(CauseKind::Timeout, ""),
-                Health::Unknown => Observation::unknown(CauseKind::LocalResource, ""),
+                Health::Up => ProbeObservation::up(Duration::ZERO),
+                Health::Down => ProbeObservation::down(CauseKind::Timeout, ""),
+                Health::Unknown => ProbeObservation::unknown(CauseKind::LocalResource, ""),
             },
         );
         detector
@@ -276,7 +276,7 @@ mod tests {
     fn degraded_requires_fresh_quorum() {
         let healthy = local_detector(Health::Up);
         let mut slow = Detector::new(healthy.settings.clone());
-        slow.observe(MonoTime(1), Observation::degraded(Duration::ZERO, CauseKind::Slow, ""));
+        slow.observe(MonoTime(1), ProbeObservation::degraded(Duration::ZERO, CauseKind::Slow, ""));
         let peer_vote = |domain: &str, degraded| PeerVote { degraded, ..peer("w", domain, Health::Up, 1) };
         let (domain, now) = ("a".into(), MonoTime(10));
         let check = |now, required, local: &Detector, peers: &[PeerVote]| {

@@ -34,12 +34,12 @@ fn probe_settings(causes: &[(CauseKind, Meaning)]) -> ProbeSettings {
     }
 }
 
-fn kind(observation: &Observation) -> Option<CauseKind> {
+fn kind(observation: &ProbeObservation) -> Option<CauseKind> {
     observation.cause().map(|cause| cause.kind)
 }
 
 /// Feeds one sample per second, starting at second `from`.
-fn feed(window: &mut Window, from: u64, samples: impl IntoIterator<Item = Sample>) -> Observation {
+fn feed(window: &mut Window, from: u64, samples: impl IntoIterator<Item = Sample>) -> ProbeObservation {
     for (second, sample) in samples.into_iter().enumerate() {
         let started = at((from + second as u64) * 1000);
         window.record(started, sample);
@@ -53,9 +53,9 @@ fn too_few_samples_are_unknown() {
     let mut window = Window::new(settings());
     let observation = feed(&mut window, 0, vec![success(10); 19]);
     assert_eq!(kind(&observation), Some(CauseKind::NoData));
-    assert!(matches!(observation, Observation::Unknown { .. }), "{observation:?}");
+    assert!(matches!(observation, ProbeObservation::Unknown { .. }), "{observation:?}");
     let observation = feed(&mut window, 19, [success(10)]);
-    assert!(matches!(observation, Observation::Up { degraded: None, .. }), "{observation:?}");
+    assert!(matches!(observation, ProbeObservation::Up { degraded: None, .. }), "{observation:?}");
 }
 
 #[test]
@@ -68,11 +68,11 @@ fn slow_responses_are_degraded() {
     assert!(cause.detail.starts_with("p90 of 40 responses within 1 min is "), "{cause}");
     assert!(cause.detail.ends_with(", more than 500 ms"), "{cause}");
     assert!(
-        matches!(observation, Observation::Up { latency, .. } if (850..=950).contains(&latency.as_millis())),
+        matches!(observation, ProbeObservation::Up { latency, .. } if (850..=950).contains(&latency.as_millis())),
         "{observation:?}"
     );
     let figures: Vec<_> =
-        observation.facts().expect("facts").figures.iter().map(|figure| figure.name.as_str()).collect();
+        observation.facts().expect("facts").measurements.iter().map(|figure| figure.name.as_str()).collect();
     assert_eq!(figures, ["looks", "p90", "error_ratio"]);
 }
 
@@ -97,7 +97,10 @@ fn all_failures_leave_no_latency() {
     assert_eq!(kind(&feed(&mut window, 0, vec![Sample::Failed; 40])), Some(CauseKind::ErrorRatio));
     let mut window = Window::new(WindowSettings { error_ratio: None, ..settings() });
     let observation = feed(&mut window, 0, vec![Sample::Failed; 40]);
-    assert!(matches!(observation, Observation::Unknown { .. }), "nobody answered, so nobody was slow: {observation:?}");
+    assert!(
+        matches!(observation, ProbeObservation::Unknown { .. }),
+        "nobody answered, so nobody was slow: {observation:?}"
+    );
 }
 
 #[test]
@@ -116,7 +119,7 @@ fn missing_source_makes_window_unknown() {
     let mut window = Window::new(settings());
     feed(&mut window, 0, vec![Sample::Failed; 40]);
     let observation = window.evaluate(Some("api is unknown".into()), &probe_settings(&[]));
-    assert_eq!(observation, Observation::unknown(CauseKind::NoData, "api is unknown"));
+    assert_eq!(observation, ProbeObservation::unknown(CauseKind::NoData, "api is unknown"));
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::event::{EngineEffect, EngineEvent};
 use crate::journal::legacy;
-use crate::model::{MonoTime, Now, Observation, ProbeName, WallTime};
+use crate::model::{MonoTime, Now, ProbeName, ProbeObservation, WallTime};
 use crate::wording::views::ReplayText;
 
 #[doc(hidden)]
@@ -61,10 +61,10 @@ impl Writer {
     /// Writes an input. `probe_index` returns a probe's index in the settings.
     #[doc(hidden)]
     pub fn write_event(&mut self, now: Now, event: &EngineEvent, probe_index: impl Fn(&ProbeName) -> Option<usize>) {
-        if let EngineEvent::Observed {
+        if let EngineEvent::Probed {
             probe,
             started,
-            observation: Observation::Up { latency, facts: None, degraded: None },
+            observation: ProbeObservation::Up { latency, facts: None, degraded: None },
         } = event
             && let Some(probe_index) = probe_index(probe)
             && let Ok(latency) = u64::try_from(latency.as_nanos())
@@ -176,7 +176,7 @@ impl Reader<'_> {
                 let latency = Duration::from_nanos(self.read_varint()?);
                 Ok(RecordingFrame::Input(
                     now,
-                    EngineEvent::Observed { probe, started, observation: Observation::up(latency) },
+                    EngineEvent::Probed { probe, started, observation: ProbeObservation::up(latency) },
                 ))
             }
             TAG_LEGACY_EVENT => {
@@ -268,19 +268,19 @@ mod tests {
 
     #[test]
     fn frames_round_trip() {
-        let up = |started| EngineEvent::Observed {
+        let up = |started| EngineEvent::Probed {
             probe: "b".into(),
             started: MonoTime(started),
-            observation: Observation::up(Duration::from_micros(1234)),
+            observation: ProbeObservation::up(Duration::from_micros(1234)),
         };
-        let down = Observation::down(CauseKind::Timeout, "no answer");
+        let down = ProbeObservation::down(CauseKind::Timeout, "no answer");
         let inputs = [
             (at(2_592_000_000_000_000, 1_795_143_600_000), up(2_591_999_999_000_000)),
             // The wall clock was set back.
             (at(2_592_000_100_000_000, 1_795_143_500_000), EngineEvent::Tick),
             (
                 at(2_592_000_100_000_000, 1_795_143_500_000),
-                EngineEvent::Observed { probe: "a".into(), started: MonoTime(7), observation: down },
+                EngineEvent::Probed { probe: "a".into(), started: MonoTime(7), observation: down },
             ),
             (at(2_592_000_200_000_000, 1_795_143_500_100), up(2_592_000_300_000_000)),
         ];
@@ -316,10 +316,10 @@ mod tests {
     #[test]
     fn successful_observation_is_compact() {
         let mut writer = Writer::new(at(1_000_000_000_000, 1_795_143_600_000));
-        let event = EngineEvent::Observed {
+        let event = EngineEvent::Probed {
             probe: "a".into(),
             started: MonoTime(1_000_000_000_000),
-            observation: Observation::up(Duration::from_micros(1500)),
+            observation: ProbeObservation::up(Duration::from_micros(1500)),
         };
         writer.write_event(at(1_000_002_000_000, 1_795_143_600_002), &event, |_| Some(9_999));
         assert!(writer.buffered_len() <= 16, "{} bytes", writer.buffered_len());

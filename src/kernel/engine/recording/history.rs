@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use crate::model::detection::histogram::Bucket;
-use crate::model::{CauseKind, Health, Observation, ProbeName, SampleRun, WallTime};
+use crate::model::{CauseKind, Health, ProbeName, ProbeObservation, SampleRun, WallTime};
 
 /// Maximum length of a sample run, which bounds the error in an observation's time.
 const MAX_RUN_LENGTH: Duration = Duration::from_secs(300);
@@ -22,12 +22,13 @@ pub struct Recorder {
 impl Recorder {
     /// Records an attempt that started at `at` and lasted `took`. `interval` is the usual time between attempts.
     /// Returns the sample run that this ends, if any.
-    pub fn record(
+    #[doc(hidden)]
+    pub fn record_attempt(
         &mut self,
         probe: &ProbeName,
         at: WallTime,
         interval: Duration,
-        observation: &Observation,
+        observation: &ProbeObservation,
         took: Duration,
     ) -> Option<SampleRun> {
         let (health, cause) = (observation.health(), observation.cause().map(|cause| cause.kind));
@@ -81,20 +82,26 @@ mod tests {
 
     const INTERVAL: Duration = Duration::from_secs(2);
 
-    fn up() -> Observation {
-        Observation::up(Duration::from_millis(10))
+    fn up() -> ProbeObservation {
+        ProbeObservation::up(Duration::from_millis(10))
     }
 
-    fn down() -> Observation {
-        Observation::down(CauseKind::Timeout, "")
+    fn down() -> ProbeObservation {
+        ProbeObservation::down(CauseKind::Timeout, "")
     }
 
     /// Records observations at the given seconds. Returns each sample run's start, end, health and count.
-    fn encode(observations: &[(i64, Observation)]) -> Vec<(i64, i64, Health, u32)> {
+    fn encode(observations: &[(i64, ProbeObservation)]) -> Vec<(i64, i64, Health, u32)> {
         let mut recorder = Recorder::default();
         let mut ended = Vec::new();
         for (second, observation) in observations {
-            ended.extend(recorder.record(&"api".into(), WallTime(second * 1000), INTERVAL, observation, INTERVAL));
+            ended.extend(recorder.record_attempt(
+                &"api".into(),
+                WallTime(second * 1000),
+                INTERVAL,
+                observation,
+                INTERVAL,
+            ));
         }
         ended.extend(recorder.finish());
         ended.iter().map(|run| (run.from.0 / 1000, run.to.0 / 1000, run.health, run.looks)).collect()
@@ -104,7 +111,7 @@ mod tests {
     fn equal_observations_form_one_run_with_exact_bounds() {
         let observations = [(0, up()), (2, up()), (4, up()), (6, down()), (8, down()), (10, up())];
         assert_eq!(encode(&observations), [(0, 4, Health::Up, 3), (6, 8, Health::Down, 2), (10, 10, Health::Up, 1)]);
-        let degraded = Observation::degraded(Duration::from_millis(10), CauseKind::Slow, "");
+        let degraded = ProbeObservation::degraded(Duration::from_millis(10), CauseKind::Slow, "");
         assert_eq!(encode(&[(0, up()), (2, degraded), (4, up())]).len(), 3, "another cause is another stretch");
     }
 
@@ -126,8 +133,13 @@ mod tests {
     fn latencies_are_bucketed() {
         let mut recorder = Recorder::default();
         for (second, took) in [(0, 100), (2, 10), (4, 100)] {
-            let ended =
-                recorder.record(&"api".into(), WallTime(second * 1000), INTERVAL, &up(), Duration::from_millis(took));
+            let ended = recorder.record_attempt(
+                &"api".into(),
+                WallTime(second * 1000),
+                INTERVAL,
+                &up(),
+                Duration::from_millis(took),
+            );
             assert_eq!(ended, None);
         }
         let open = recorder.open_runs().next().expect("one");

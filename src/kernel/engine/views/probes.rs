@@ -66,7 +66,7 @@ pub(crate) fn probe_view(monitor: &Monitor, now: Now, index: usize) -> ProbeView
         since: detector.health().map(|_| now.wall_of(detector.since())),
         last_seen: detector.latest.as_ref().map(|latest| now.wall_of(latest.started)),
         latency_ms: detector.latency.map(|latency| latency.as_secs_f64() * 1000.0),
-        facts: detector.facts.clone(),
+        facts: detector.facts.clone().map(|facts| Box::new((*facts).into())),
         fast: detector.in_doubt() && detector.window.is_none(),
         flapping_until: monitor.flapping_until(index, now.mono).map(|until| now.wall_of(until)),
     }

@@ -92,7 +92,6 @@ pub enum Event {
 crate::released_view! {
     Event of EngineEvent;
     same {
-        Observed { probe, started, observation },
         PeerVote { vantage, domain, probe, health, seen, first_bad, degraded, cause },
         Ballot { vantage, domain, votes },
         Tick,
@@ -109,6 +108,10 @@ crate::released_view! {
         StateInDoubt { what },
     }
     to_view {
+        EngineEvent::Observed { probe, started, observation } => Event::Observed { probe, started, observation },
+        EngineEvent::Probed { probe, started, observation } => {
+            Event::Observed { probe, started, observation: observation.into() }
+        }
         EngineEvent::OperatorCommand { by, role, command } => match command.to_released() {
             Some(command) => Event::Command { by, role, command },
             None => unreadable(&command),
@@ -124,6 +127,9 @@ crate::released_view! {
         }
     }
     from_view {
+        Event::Observed { probe, started, observation } => {
+            EngineEvent::Probed { probe, started, observation: observation.into() }
+        }
         Event::JournalReadable { format } => {
             EngineEvent::JournalReadable { format: format.min(JournalFormat::SkippedEpochs as u32) }
         }

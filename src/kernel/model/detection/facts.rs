@@ -1,13 +1,17 @@
 //! State that a target reports about itself.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::symptom::Symptom;
 use crate::model::ids::Epoch;
 use crate::model::time::WallTime;
+
+// The form that the API shows.
+pub use crate::compat::facts::Facts;
 
 /// The replication role of a target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -20,8 +24,9 @@ pub enum Role {
 }
 
 /// State that a target reports about itself.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct Facts {
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct ProbeFacts {
     /// Primary or replica.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<Role>,
@@ -106,78 +111,35 @@ pub struct Facts {
     /// Settings that must be at least as large on a standby as on its primary, or the standby stops (PostgreSQL).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub limits: BTreeMap<String, u64>,
-    /// Reported measurements (a plugin's performance data); finite values only.
+    /// What is wrong or unusual about the target.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub symptoms: BTreeSet<Symptom>,
+    /// The highest epoch that the target holds: zero if it holds none, and `None` if that was not read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub epoch: Option<Epoch>,
+    /// The names of the live daemons that may change the target and do not share this daemon's journal.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub figures: Vec<Measurement>,
+    pub other_daemons: Vec<String>,
+    /// For a primary that is probed through its provider's API: the time that the provider's own failover within the
+    /// region may take, or zero if it has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub local_failover: Option<Duration>,
+    /// True for a `route` probe, whose role is that of a primary while its destination gets the traffic.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_route: bool,
+    /// Finite values for people to read, such as a plugin's performance data. No decision depends on them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub measurements: Vec<Measurement>,
 }
 
-impl Facts {
-    /// The name of the figure that a `route` probe reports: 1 if its target gets the traffic, otherwise 0.
-    pub const TRAFFIC: &str = "traffic";
-    /// The name of the figure with which a provider's API reports on a primary: the seconds that its own failover
-    /// within the region may take, or 0 if it has none.
-    pub const LOCAL_FAILOVER: &str = "local_failover";
-    /// The name of the figure that is present while that provider reboots, patches, fails over or recovers the primary.
-    pub const REPAIRING: &str = "repairing";
-
-    /// The name of the figure that is present while a primary refuses writes only because it has restarted, and waits
-    /// for its role to be confirmed.
-    pub const HELD: &str = "held";
-    /// The name of the figure that is present beside it if the PostgreSQL agent has set that hold.
-    #[doc(hidden)]
-    pub const HELD_BY_AGENT: &str = "held_by_agent";
-
-    /// The name of the figure that is present while a standby fails to replicate, although nobody has stopped it.
-    pub const REPLICATION_BROKEN: &str = "replication_broken";
-    /// The name of the figure that is present if a standby holds other writes than its primary at the same positions.
-    #[doc(hidden)]
-    pub const DIVERGED: &str = "diverged";
-    /// The name of the figure that is present if the server's manager overwrites the former primary after a promotion,
-    /// whatever the daemon does.
-    pub const PROMOTION_IS_FINAL: &str = "promotion_is_final";
-    /// The name of the figure that is present if `commits_hang` is for want of disk or memory, and not of a standby.
-    #[doc(hidden)]
-    pub const STORAGE_FULL: &str = "storage_full";
-    /// The name of the figure that holds [`Self::epoch`].
-    const EPOCH: &str = "failoverd_epoch";
-    /// The prefix of the figures that name [`Self::other_daemons`].
-    const OTHER_DAEMON: &str = "failoverd_daemon:";
-
-    /// True if the figure of this name is present.
-    pub fn has_flag(&self, name: &str) -> bool {
-        self.figures.iter().any(|figure| figure.name == name)
+#[doc(hidden)]
+impl ProbeFacts {
+    pub fn has(&self, symptom: Symptom) -> bool {
+        self.symptoms.contains(&symptom)
     }
 
-    /// Reports a figure that says something by its presence.
-    pub fn set_flag(&mut self, name: &str) {
-        self.figures.push(Measurement { name: name.into(), value: 1.0, unit: String::new() });
-    }
-
-    /// Returns the highest epoch that the target holds: zero if it holds none, and `None` if that was not read.
-    pub fn epoch(&self) -> Option<Epoch> {
-        self.figures.iter().find(|figure| figure.name == Self::EPOCH).map(|figure| Epoch(figure.value as u64))
-    }
-
-    /// Reports the highest epoch that the target holds.
-    pub fn set_epoch(&mut self, epoch: Epoch) {
-        self.clear_epoch();
-        self.figures.push(Measurement { name: Self::EPOCH.into(), value: epoch.0 as f64, unit: String::new() });
-    }
-
-    /// Reports that the target's epoch was not read.
-    pub fn clear_epoch(&mut self) {
-        self.figures.retain(|figure| figure.name != Self::EPOCH);
-    }
-
-    /// Returns the names of the live daemons that may change the target and do not share this daemon's journal.
-    pub fn other_daemons(&self) -> impl Iterator<Item = &str> {
-        self.figures.iter().filter_map(|figure| figure.name.strip_prefix(Self::OTHER_DAEMON))
-    }
-
-    /// Reports the mark of such a daemon.
-    pub fn add_other_daemon(&mut self, name: &str) {
-        let name = format!("{}{name}", Self::OTHER_DAEMON);
-        self.figures.push(Measurement { name, value: 1.0, unit: String::new() });
+    pub fn set(&mut self, symptom: Symptom) {
+        self.symptoms.insert(symptom);
     }
 
     /// Returns the permanent identifier of the cluster. Redis has none: its replication id identifies a history, and
@@ -199,7 +161,7 @@ pub enum OffsetUnit {
 }
 
 impl OffsetUnit {
-    fn is_bytes(&self) -> bool {
+    pub(crate) fn is_bytes(&self) -> bool {
         *self == Self::Bytes
     }
 }

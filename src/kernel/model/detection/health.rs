@@ -7,7 +7,10 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::facts::Facts;
+use super::facts::ProbeFacts;
+
+#[allow(deprecated, reason = "the released path")]
+pub use crate::compat::observation::Observation;
 
 /// Three-valued health. `Unknown` means that the check could not be made; it never counts as `Down`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
@@ -34,14 +37,15 @@ impl fmt::Display for Health {
 /// The result of one probe attempt.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Observation {
+#[doc(hidden)]
+pub enum ProbeObservation {
     /// The target responded as expected.
     Up {
         /// Time from the start of the attempt to the response.
         latency: Duration,
         /// State that the target reported.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        facts: Option<Box<Facts>>,
+        facts: Option<Box<ProbeFacts>>,
         /// Set if the target is serving but degraded. This never counts as Down.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         degraded: Option<Cause>,
@@ -52,7 +56,7 @@ pub enum Observation {
         cause: Cause,
         /// State that the target reported, if any.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        facts: Option<Box<Facts>>,
+        facts: Option<Box<ProbeFacts>>,
     },
     /// The check failed locally: socket, resolver, credentials, or a delay in this daemon.
     Unknown {
@@ -61,7 +65,8 @@ pub enum Observation {
     },
 }
 
-impl Observation {
+#[doc(hidden)]
+impl ProbeObservation {
     /// Creates an Up observation without facts.
     pub fn up(latency: Duration) -> Self {
         Self::Up { latency, facts: None, degraded: None }
@@ -100,7 +105,7 @@ impl Observation {
     }
 
     /// Returns the state that the target reported.
-    pub fn facts(&self) -> Option<&Facts> {
+    pub fn facts(&self) -> Option<&ProbeFacts> {
         match self {
             Self::Up { facts, .. } | Self::Down { facts, .. } => facts.as_deref(),
             Self::Unknown { .. } => None,
@@ -289,7 +294,8 @@ impl fmt::Display for Meaning {
     }
 }
 
-impl Observation {
+#[doc(hidden)]
+impl ProbeObservation {
     /// Reclassifies the observation according to the configured meaning of its cause.
     #[must_use]
     pub fn reclassify(self, causes: &BTreeMap<CauseKind, Meaning>) -> Self {

@@ -113,7 +113,7 @@ fn external_promotion_is_point_of_no_return() {
     harness.applied_steps.insert("promote".into());
     harness.script_replies("route", Phase::Apply, [Reply::Return(refused(false))]);
     harness.start_outage();
-    harness.set_observation("standby", up_with(Facts { role: Some(Role::Primary), ..Facts::default() }));
+    harness.set_observation("standby", up_with(ProbeFacts { role: Some(Role::Primary), ..ProbeFacts::default() }));
     harness.run_for(30);
     assert_eq!(harness.command(ABORT).unwrap_err().code, "point_of_no_return");
 }

@@ -340,7 +340,7 @@ fn probe_healthy_at_outage_start_is_not_in_doubt() {
         let observations =
             [("api", up()), ("cache", up()), ("standby", up()), ("queue", up()), ("db", failing_probe())];
         for (probe, observation) in observations.into_iter().skip(if second == 1 { 0 } else { 4 }) {
-            harness.send_event(failoverd_kernel::EngineEvent::Observed { probe: probe.into(), started, observation });
+            harness.send_event(failoverd_kernel::EngineEvent::Probed { probe: probe.into(), started, observation });
         }
     }
     assert_eq!(executed_scenarios(&harness), [DATABASE]);

@@ -87,14 +87,14 @@ fn loss_counts_from_last_write_not_first_symptom() {
 fn loss_after_failed_attempt(cause: CauseKind, duration: Duration) -> Duration {
     let latency = Duration::from_millis(30);
     let mut harness = Harness::settled(settings());
-    harness.set_observation("db", Observation::up(latency));
+    harness.set_observation("db", ProbeObservation::up(latency));
     harness.run_for(5);
     let started = harness.now.mono + Duration::from_millis(1);
     harness.set_time(started + duration);
-    harness.send_event(EngineEvent::Observed {
+    harness.send_event(EngineEvent::Probed {
         probe: "db".into(),
         started,
-        observation: Observation::down(cause, ""),
+        observation: ProbeObservation::down(cause, ""),
     });
     harness.start_outage();
     harness.run_for(30);
@@ -141,7 +141,7 @@ fn formerly_synchronous_primary_can_lose_data() {
     harness.set_observation("db", synchronous_primary());
     harness.set_observation("standby", lagging(secs(300)));
     harness.run_for(5);
-    harness.set_observation("db", up_with(Facts { synchronous: Some(false), ..Facts::default() }));
+    harness.set_observation("db", up_with(ProbeFacts { synchronous: Some(false), ..ProbeFacts::default() }));
     harness.run_for(5);
     harness.start_outage();
     harness.run_for(30);

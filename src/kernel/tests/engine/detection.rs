@@ -47,7 +47,7 @@ fn everything_unknown_holds_and_pages_once() {
 /// A condition may test for the Degraded or Unknown state.
 #[test]
 fn degraded_or_unknown_condition_is_met_only_in_that_state() {
-    let degraded = Observation::degraded(Duration::from_millis(5), CauseKind::Slow, "slow");
+    let degraded = ProbeObservation::degraded(Duration::from_millis(5), CauseKind::Slow, "slow");
     for (expected, observation) in [(ExpectedState::Degraded, degraded), (ExpectedState::Unknown, unknown_probe())] {
         let mut harness = Harness::settled(settings_with(|s| {
             s.scenarios[0].when = Condition::Probe(Subject { probe: "api".into(), is: expected });
@@ -142,7 +142,7 @@ fn late_anchor_response_settles_verdict_immediately() {
     assert_eq!(harness.decision(), "none", "down, but are we isolated?");
     let started = harness.now.mono + Duration::from_millis(1);
     harness.set_time(started + Duration::from_millis(1));
-    harness.send_event(EngineEvent::Observed { probe: "dns1".into(), started, observation: up() });
+    harness.send_event(EngineEvent::Probed { probe: "dns1".into(), started, observation: up() });
     assert_eq!(harness.decision(), "hold:confirming");
 }
 
@@ -152,13 +152,9 @@ fn late_and_repeated_observations_change_nothing() {
     let now = harness.now.mono;
     for _ in 0..10 {
         for probe in PRIMARY_PROBES {
-            harness.send_event(EngineEvent::Observed {
-                probe: probe.into(),
-                started: now,
-                observation: failing_probe(),
-            });
+            harness.send_event(EngineEvent::Probed { probe: probe.into(), started: now, observation: failing_probe() });
             let before = now.minus(Duration::from_secs(3));
-            harness.send_event(EngineEvent::Observed {
+            harness.send_event(EngineEvent::Probed {
                 probe: probe.into(),
                 started: before,
                 observation: failing_probe(),
@@ -172,7 +168,7 @@ fn late_and_repeated_observations_change_nothing() {
 #[test]
 fn observation_of_unconfigured_probe_is_dropped() {
     let mut harness = Harness::settled(settings());
-    harness.send_event(EngineEvent::Observed {
+    harness.send_event(EngineEvent::Probed {
         probe: "gone".into(),
         started: harness.now.mono,
         observation: failing_probe(),

@@ -167,10 +167,8 @@ fn one_evaluation_starts_at_most_a_thousand_runs() {
     for second in 1..=3 {
         let down = names.iter().map(|name| (name.as_str(), failing_probe()));
         for (probe, observation) in down.chain([("standby", up())]) {
-            engine.defer(
-                at(second),
-                EngineEvent::Observed { probe: probe.into(), started: at(second).mono, observation },
-            );
+            engine
+                .defer(at(second), EngineEvent::Probed { probe: probe.into(), started: at(second).mono, observation });
         }
     }
     let _effects = engine.process(at(3), EngineEvent::Tick);

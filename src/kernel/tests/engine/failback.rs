@@ -15,32 +15,33 @@ fn failback_settings() -> Settings {
     })
 }
 
-fn primary(offset: u64, transaction: u64) -> Facts {
-    Facts {
+fn primary(offset: u64, transaction: u64) -> ProbeFacts {
+    ProbeFacts {
         role: Some(Role::Primary),
         offset: Some(offset),
         transaction: Some(transaction),
         last_commit: Some(WallTime(60_000)),
         cluster: Some("7".into()),
-        ..Facts::default()
+        ..ProbeFacts::default()
     }
 }
 
 /// Returns an observation of the promoted server, including the one transaction that verified it.
-fn promoted(offset: u64) -> Observation {
-    up_with(Facts { promoted_at: Some(offset), last_commit: Some(WallTime(57_000)), ..primary(offset + 500, 46) })
+fn promoted(offset: u64) -> ProbeObservation {
+    up_with(ProbeFacts { promoted_at: Some(offset), last_commit: Some(WallTime(57_000)), ..primary(offset + 500, 46) })
 }
 
-fn standby(offset: u64, transaction: u64) -> Observation {
-    let Observation::Up { latency, facts: Some(mut facts), degraded } = standby_at(offset, transaction, 500) else {
+fn standby(offset: u64, transaction: u64) -> ProbeObservation {
+    let ProbeObservation::Up { latency, facts: Some(mut facts), degraded } = standby_at(offset, transaction, 500)
+    else {
         unreachable!()
     };
     facts.cluster = Some("7".into());
-    Observation::Up { latency, facts: Some(facts), degraded }
+    ProbeObservation::Up { latency, facts: Some(facts), degraded }
 }
 
 /// Fails over, then brings the old primary back with the observation `old_primary`, if there is one.
-fn failed_over(old_primary: Option<Observation>) -> Harness {
+fn failed_over(old_primary: Option<ProbeObservation>) -> Harness {
     let mut harness = Harness::settled(failback_settings());
     harness.set_observation("db", up_with(primary(8_000, 45)));
     harness.set_observation("standby", standby(8_000, 45));
@@ -70,7 +71,13 @@ fn failback(discard: bool) -> Command {
 fn positions_in_transactions_are_not_reported_as_bytes() {
     let at = |role, offset, promoted_at| {
         let offset_unit = OffsetUnit::Transactions;
-        up_with(Facts { role: Some(role), offset: Some(offset), offset_unit, promoted_at, ..Facts::default() })
+        up_with(ProbeFacts {
+            role: Some(role),
+            offset: Some(offset),
+            offset_unit,
+            promoted_at,
+            ..ProbeFacts::default()
+        })
     };
     let mut harness = Harness::settled(failback_settings());
     harness.set_observation("db", at(Role::Primary, 45, None));
@@ -100,7 +107,7 @@ fn loss_is_measured_when_old_primary_returns() {
 #[test]
 fn loss_is_not_measured_for_absent_or_foreign_primary() {
     assert!(failed_over(None).latest_run().measured.is_empty());
-    let other_cluster = up_with(Facts { cluster: Some("8".into()), ..primary(12_000, 51) });
+    let other_cluster = up_with(ProbeFacts { cluster: Some("8".into()), ..primary(12_000, 51) });
     let mut harness = failed_over(Some(other_cluster));
     assert!(harness.latest_run().measured.is_empty());
     let refusal = harness.command(failback(false)).unwrap_err();
@@ -141,10 +148,10 @@ fn rejoined_primary_has_no_stranded_writes() {
 
 #[test]
 fn old_primary_in_standby_role_does_not_block_failback() {
-    let Observation::Up { facts, .. } = standby(8_500, 90) else { unreachable!() };
+    let ProbeObservation::Up { facts, .. } = standby(8_500, 90) else { unreachable!() };
     let cause = Cause { kind: CauseKind::WrongRole, detail: "it is a replica".into() };
     let mut harness = failed_over(None);
-    harness.set_observation("db", Observation::Down { cause, facts });
+    harness.set_observation("db", ProbeObservation::Down { cause, facts });
     harness.run_for(10);
     assert_eq!(harness.decision(), "hold:already_run", "the condition is still met");
     let answer = harness.command(failback(false)).unwrap();
@@ -238,7 +245,7 @@ fn old_primary_without_fresh_facts_is_not_compared() {
             harness.set_time(harness.now.mono + std::time::Duration::from_secs(8));
             for probe in ["api", "cache"] {
                 let started = harness.now.mono;
-                harness.send_event(EngineEvent::Observed { probe: probe.into(), started, observation: up() });
+                harness.send_event(EngineEvent::Probed { probe: probe.into(), started, observation: up() });
             }
         }
         let refusal = harness.command(failback(false)).unwrap_err();
@@ -248,7 +255,7 @@ fn old_primary_without_fresh_facts_is_not_compared() {
 
 #[test]
 fn failback_to_foreign_cluster_is_refused_even_with_discard() {
-    let other_cluster = up_with(Facts { cluster: Some("8".into()), ..primary(12_000, 51) });
+    let other_cluster = up_with(ProbeFacts { cluster: Some("8".into()), ..primary(12_000, 51) });
     let mut harness = failed_over(Some(other_cluster));
     let refusal = harness.command(failback(true)).unwrap_err();
     assert!(refusal.message.contains("db is not a copy of standby"), "{refusal}");
@@ -256,8 +263,11 @@ fn failback_to_foreign_cluster_is_refused_even_with_discard() {
 
 #[test]
 fn incomparable_data_can_be_discarded_explicitly() {
-    let mut harness =
-        failed_over(Some(up_with(Facts { streaming: Some(false), role: Some(Role::Replica), ..primary(8_500, 90) })));
+    let mut harness = failed_over(Some(up_with(ProbeFacts {
+        streaming: Some(false),
+        role: Some(Role::Replica),
+        ..primary(8_500, 90)
+    })));
     assert!(harness.command(failback(false)).unwrap_err().message.contains("does not stream"));
     let answer = harness.command(failback(true)).unwrap();
     assert!(answer.text.contains("discarded, amount unknown: db is a replica"), "{}", answer.text);

@@ -40,7 +40,7 @@ pub struct Harness {
     pending: VecDeque<EngineEffect>,
     bad_since: BTreeMap<(VantageId, ProbeName), MonoTime>,
     dispatching: bool,
-    observations: BTreeMap<ProbeName, Observation>,
+    observations: BTreeMap<ProbeName, ProbeObservation>,
     script: BTreeMap<(StepName, Phase), VecDeque<Reply>>,
     settings: Settings,
 }
@@ -134,7 +134,7 @@ impl Harness {
         self.settings.scenarios.clear();
     }
 
-    pub fn set_observation(&mut self, probe: &str, observation: Observation) {
+    pub fn set_observation(&mut self, probe: &str, observation: ProbeObservation) {
         self.observations.insert(probe.into(), observation);
     }
 
@@ -209,7 +209,7 @@ impl Harness {
 
     fn run_probe(&mut self, probe: &ProbeName, started: MonoTime) {
         let observation = self.observations[probe].clone();
-        self.send_event(EngineEvent::Observed { probe: probe.clone(), started, observation });
+        self.send_event(EngineEvent::Probed { probe: probe.clone(), started, observation });
     }
 
     pub fn vote(&mut self, vantage: &str, domain: &str, probe: &str, health: Health) {

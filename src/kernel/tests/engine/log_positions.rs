@@ -7,20 +7,20 @@ use crate::harness::Harness;
 use crate::settings::*;
 
 /// Returns the facts of a primary that writes 1000 bytes and completes one transaction each second.
-fn primary_facts(second: u64) -> Facts {
-    Facts {
+fn primary_facts(second: u64) -> ProbeFacts {
+    ProbeFacts {
         role: Some(Role::Primary),
         offset: Some(second * 1000),
         completed: Some(second),
         history: Some("1".into()),
         cluster: Some("7".into()),
-        ..Facts::default()
+        ..ProbeFacts::default()
     }
 }
 
 /// Returns the facts of a standby that has received the log up to `second` and reports no lag.
-fn standby_facts(second: u64) -> Facts {
-    Facts {
+fn standby_facts(second: u64) -> ProbeFacts {
+    ProbeFacts {
         role: Some(Role::Replica),
         streaming: Some(true),
         lag: Some(Lag::default()),
@@ -28,7 +28,7 @@ fn standby_facts(second: u64) -> Facts {
         history: Some("1".into()),
         cluster: Some("7".into()),
         follower: Some(Follower { name: Some("standby".into()), slot: None }),
-        ..Facts::default()
+        ..ProbeFacts::default()
     }
 }
 
@@ -36,8 +36,8 @@ fn standby_facts(second: u64) -> Facts {
 fn feed_facts(
     harness: &mut Harness,
     seconds: std::ops::Range<u64>,
-    db: impl Fn(u64) -> Facts,
-    standby: impl Fn(u64) -> Facts,
+    db: impl Fn(u64) -> ProbeFacts,
+    standby: impl Fn(u64) -> ProbeFacts,
 ) {
     for second in seconds {
         harness.set_observation("db", up_with(db(second)));
@@ -68,7 +68,10 @@ fn silent_link_counts_as_loss_from_first_second() {
 fn received_but_unreplayed_log_is_not_loss() {
     let mut harness = Harness::settled(settings());
     let replay_lag = Lag { time: std::time::Duration::from_secs(300), bytes: Some(300_000) };
-    feed_facts(&mut harness, 1..90, primary_facts, |second| Facts { lag: Some(replay_lag), ..standby_facts(second) });
+    feed_facts(&mut harness, 1..90, primary_facts, |second| ProbeFacts {
+        lag: Some(replay_lag),
+        ..standby_facts(second)
+    });
     assert_eq!(decision_after_outage(harness), "hold:already_run");
 }
 
@@ -78,7 +81,7 @@ fn received_but_unreplayed_log_is_not_loss() {
 fn synchronous_commit_protects_only_named_standby() {
     for (name, decision) in [("standby", "hold:already_run"), ("local", "hold:lag_above_rpo")] {
         let mut harness = Harness::settled(settings());
-        let synchronous = |second: u64| Facts {
+        let synchronous = |second: u64| ProbeFacts {
             synchronous: Some(true),
             waits_for: vec![Follower { name: Some(name.into()), slot: None }],
             // If commits wait for this standby, none completes while it receives nothing.
@@ -95,13 +98,14 @@ fn synchronous_commit_protects_only_named_standby() {
 #[test]
 fn hanging_commits_are_not_loss() {
     let mut harness = Harness::settled(settings());
-    let synchronous = |second: u64| Facts {
+    let synchronous = |second: u64| ProbeFacts {
         synchronous: Some(true),
         streaming: Some(true),
         waits_for: standby_facts(0).follower.into_iter().collect(),
         ..primary_facts(second)
     };
-    let hanging = |_| Facts { synchronous: None, streaming: Some(false), waits_for: Vec::new(), ..synchronous(10) };
+    let hanging =
+        |_| ProbeFacts { synchronous: None, streaming: Some(false), waits_for: Vec::new(), ..synchronous(10) };
     feed_facts(&mut harness, 1..10, synchronous, standby_facts);
     feed_facts(&mut harness, 10..80, hanging, |_| standby_facts(9));
     assert_eq!(decision_after_outage(harness), "hold:already_run");
@@ -111,7 +115,7 @@ fn hanging_commits_are_not_loss() {
 #[test]
 fn asynchronous_commits_are_detected_from_positions() {
     let mut harness = Harness::settled(settings());
-    let synchronous = |second: u64| Facts {
+    let synchronous = |second: u64| ProbeFacts {
         synchronous: Some(true),
         waits_for: standby_facts(0).follower.into_iter().collect(),
         ..primary_facts(second)
@@ -126,7 +130,7 @@ fn asynchronous_commits_are_detected_from_positions() {
 fn standby_of_another_cluster_is_never_promoted() {
     for rpo in [Some(HumanDuration::secs(60)), None] {
         let mut harness = Harness::settled(settings_with(|s| s.scenarios[0].rpo = rpo));
-        feed_facts(&mut harness, 1..10, primary_facts, |second| Facts {
+        feed_facts(&mut harness, 1..10, primary_facts, |second| ProbeFacts {
             cluster: Some("8".into()),
             ..standby_facts(second)
         });
@@ -143,7 +147,7 @@ fn standby_of_another_cluster_is_never_promoted() {
 #[test]
 fn positions_of_different_history_make_lag_unknown() {
     let mut harness = Harness::settled(settings());
-    feed_facts(&mut harness, 1..10, primary_facts, |second| Facts {
+    feed_facts(&mut harness, 1..10, primary_facts, |second| ProbeFacts {
         history: Some("2".into()),
         ..standby_facts(second + 9)
     });
@@ -182,7 +186,7 @@ fn silent_link_is_remembered_across_restart() {
 fn replica_emptied_by_primary_makes_lag_unknown() {
     for (keys, decision) in [(0, "hold:lag_unknown"), (5, "hold:already_run")] {
         let mut harness = Harness::settled(settings());
-        let redis = |facts: Facts, keys, history: &str| Facts {
+        let redis = |facts: ProbeFacts, keys, history: &str| ProbeFacts {
             keys: Some(keys),
             history: Some(history.into()),
             cluster: Some(history.into()),

@@ -17,6 +17,7 @@ mod duties;
 mod escalation;
 mod evaluation_cost;
 mod extent;
+mod facts;
 mod failback;
 mod failover_limits;
 mod flapping;

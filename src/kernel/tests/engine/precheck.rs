@@ -63,7 +63,7 @@ fn attempts_started_before_precheck_are_ignored() {
     let mut harness = start_precheck(settings());
     for probe in PRIMARY_PROBES {
         let started = harness.now.mono.minus(Duration::from_millis(1));
-        harness.send_event(EngineEvent::Observed { probe: probe.into(), started, observation: failing_probe() });
+        harness.send_event(EngineEvent::Probed { probe: probe.into(), started, observation: failing_probe() });
     }
     assert_eq!(harness.changes(), "");
     harness.run_for(2);
@@ -312,8 +312,8 @@ fn complete_calls(harness: &mut Harness, pending: Vec<CallId>) {
 
 #[test]
 fn late_response_to_earlier_attempt_repeats_precheck() {
-    let observe = |harness: &mut Harness, probe: &str, start: MonoTime, observation: Observation| {
-        harness.send_event(EngineEvent::Observed { probe: probe.into(), started: start, observation });
+    let observe = |harness: &mut Harness, probe: &str, start: MonoTime, observation: ProbeObservation| {
+        harness.send_event(EngineEvent::Probed { probe: probe.into(), started: start, observation });
     };
     let mut up_started = MonoTime::ZERO;
     let (mut harness, pending) = pass_precheck(settings(), |harness| {
@@ -377,7 +377,7 @@ fn local_response_repeats_precheck_passed_by_peers() {
     });
     let now = harness.now.mono;
     for probe in PRIMARY_PROBES {
-        harness.send_event(EngineEvent::Observed { probe: probe.into(), started: now, observation: up() });
+        harness.send_event(EngineEvent::Probed { probe: probe.into(), started: now, observation: up() });
     }
     complete_calls(&mut harness, pending);
     assert_eq!(harness.changes(), "", "it is looked again first");
@@ -409,7 +409,7 @@ fn further_down_observations_do_not_repeat_precheck() {
     let now = harness.now.mono + Duration::from_millis(1);
     harness.set_time(now);
     for probe in PRIMARY_PROBES {
-        harness.send_event(EngineEvent::Observed { probe: probe.into(), started: now, observation: failing_probe() });
+        harness.send_event(EngineEvent::Probed { probe: probe.into(), started: now, observation: failing_probe() });
     }
     complete_calls(&mut harness, pending);
     assert!(!harness.changes().is_empty(), "{:?}", harness.latest_run());
@@ -426,7 +426,7 @@ fn confirm_primary_down(harness: &mut Harness) {
     }
     let now = harness.now.mono;
     for probe in PRIMARY_PROBES {
-        harness.send_event(EngineEvent::Observed { probe: probe.into(), started: now, observation: failing_probe() });
+        harness.send_event(EngineEvent::Probed { probe: probe.into(), started: now, observation: failing_probe() });
     }
 }
 
@@ -447,7 +447,7 @@ fn healthy_response_repeats_precheck_immediately() {
     let (mut harness, pending) = pass_precheck(settings(), confirm_primary_down);
     let now = harness.now.mono + Duration::from_millis(1);
     harness.set_time(now);
-    harness.send_event(EngineEvent::Observed { probe: "api".into(), started: now, observation: up() });
+    harness.send_event(EngineEvent::Probed { probe: "api".into(), started: now, observation: up() });
     complete_calls(&mut harness, pending);
     assert!(is_in_precheck(&harness), "{:?}", harness.latest_run());
 }
@@ -473,11 +473,7 @@ fn anchor_failure_after_precheck_repeats_it() {
         for _ in 0..3 {
             let now = harness.now.mono + Duration::from_millis(1);
             harness.set_time(now);
-            harness.send_event(EngineEvent::Observed {
-                probe: "dns".into(),
-                started: now,
-                observation: failing_probe(),
-            });
+            harness.send_event(EngineEvent::Probed { probe: "dns".into(), started: now, observation: failing_probe() });
         }
     };
     for (anchor_fails, changes) in [(false, true), (true, false)] {
@@ -485,7 +481,7 @@ fn anchor_failure_after_precheck_repeats_it() {
             confirm_primary_down(harness);
             let now = harness.now.mono + Duration::from_millis(1);
             harness.set_time(now);
-            harness.send_event(EngineEvent::Observed { probe: "dns".into(), started: now, observation: up() });
+            harness.send_event(EngineEvent::Probed { probe: "dns".into(), started: now, observation: up() });
         });
         if anchor_fails {
             fail_anchor(&mut harness);

@@ -36,7 +36,10 @@ fn hanging_commits_page_once_and_move_nothing() {
     let mut harness = Harness::settled(settings_with(|_| {}));
     let mut observe = |waited: Option<u64>, seconds| {
         let commits_hang = waited.map(Duration::from_secs);
-        harness.set_observation("db", up_with(Facts { role: Some(Role::Primary), commits_hang, ..Facts::default() }));
+        harness.set_observation(
+            "db",
+            up_with(ProbeFacts { role: Some(Role::Primary), commits_hang, ..ProbeFacts::default() }),
+        );
         harness.run_for(seconds);
         let is_open = harness.engine.open_alerts(harness.now).iter().any(|key| key.subject == "db/commits");
         let notices = harness.notices_of(NoticeKind::ProbeDown);

@@ -160,7 +160,7 @@ fn precheck_applies_fallback_rule() {
     for (probe, observation) in
         [("dns", up()), ("api", failing_probe()), ("db", failing_probe()), ("cache", failing_probe())]
     {
-        harness.send_event(EngineEvent::Observed { probe: probe.into(), started, observation });
+        harness.send_event(EngineEvent::Probed { probe: probe.into(), started, observation });
     }
     assert_eq!(harness.changes(), "");
     harness.run_for(5);
@@ -295,7 +295,7 @@ fn remaining_vantages_need_fresh_down_votes() {
     for _ in 0..8 {
         harness.set_time(harness.now.mono + Duration::from_secs(1));
         let started = harness.now.mono;
-        harness.send_event(EngineEvent::Observed { probe: "dns".into(), started, observation: up() });
+        harness.send_event(EngineEvent::Probed { probe: "dns".into(), started, observation: up() });
     }
     assert_eq!(harness.decision(), "hold:inconclusive");
 }

@@ -9,13 +9,13 @@ use crate::harness::Harness;
 use crate::settings::*;
 
 /// Returns an observation of a standby that reports `streaming` and whose last message from the primary is `age` old.
-fn streaming_standby(age: Duration) -> Observation {
-    up_with(Facts {
+fn streaming_standby(age: Duration) -> ProbeObservation {
+    up_with(ProbeFacts {
         role: Some(Role::Replica),
         lag: Some(Lag { time: Duration::ZERO, bytes: None }),
         streaming: Some(true),
         last_message: Some(age),
-        ..Facts::default()
+        ..ProbeFacts::default()
     })
 }
 
@@ -55,7 +55,7 @@ fn replica_receiving_from_primary_vetoes_failover() {
 fn primary_that_says_it_cannot_serve_is_not_vetoed() {
     for (cause, runs) in [(CauseKind::NotServing, 1), (CauseKind::QueryFailed, 0)] {
         let mut harness = primary_unreachable();
-        harness.set_observation("db", Observation::down(cause, "could not write init file"));
+        harness.set_observation("db", ProbeObservation::down(cause, "could not write init file"));
         run_with_message_age(&mut harness, 20, |_| Duration::from_millis(200));
         assert_eq!(harness.runs().len(), runs, "{cause}");
     }
@@ -126,7 +126,7 @@ fn precheck_applies_replica_veto() {
     harness.set_time(started + Duration::from_millis(1));
     for probe in ["standby", "api", "db", "cache"] {
         let observation = if probe == "standby" { streaming_standby(Duration::ZERO) } else { failing_probe() };
-        harness.send_event(failoverd_kernel::EngineEvent::Observed { probe: probe.into(), started, observation });
+        harness.send_event(failoverd_kernel::EngineEvent::Probed { probe: probe.into(), started, observation });
     }
     assert_eq!((harness.result(), harness.changes().as_str()), (Some(RunResult::Aborted), ""));
     assert!(

@@ -75,7 +75,10 @@ fn two_regions() -> Harness {
 fn route(harness: &mut Harness, open: &[&str]) {
     for region in ["a", "b"] {
         let role = if open.contains(&region) { Role::Primary } else { Role::Replica };
-        harness.set_observation(&format!("route-{region}"), up_with(Facts { role: Some(role), ..Facts::default() }));
+        harness.set_observation(
+            &format!("route-{region}"),
+            up_with(ProbeFacts { role: Some(role), ..ProbeFacts::default() }),
+        );
     }
 }
 
@@ -259,7 +262,7 @@ fn application_is_not_stopped_before_the_router_is_proved() {
     let mut settings = harness.engine.settings().clone();
     settings.scenarios[0].replication = vec![ReplicationPair { standby: "db-b".into(), primary: Some("db-a".into()) }];
     harness.reload(settings);
-    harness.set_observation("db-a", up_with(Facts { role: Some(Role::Primary), ..Facts::default() }));
+    harness.set_observation("db-a", up_with(ProbeFacts { role: Some(Role::Primary), ..ProbeFacts::default() }));
     harness.set_observation("db-b", lagging(Duration::ZERO));
     harness.run_for(20);
     harness.script_always("check-route-b", Phase::Observe, &unanswered());
@@ -355,7 +358,7 @@ fn with_clients_on_former_primary() -> Harness {
     }
     harness.reload(settings);
     for (primary, standby, region) in [("db-a", "db-b", "a"), ("db-b", "db-a", "b")] {
-        harness.set_observation(primary, up_with(Facts { role: Some(Role::Primary), ..Facts::default() }));
+        harness.set_observation(primary, up_with(ProbeFacts { role: Some(Role::Primary), ..ProbeFacts::default() }));
         harness.set_observation(standby, lagging(Duration::ZERO));
         route(&mut harness, &[region]);
         harness.run_for(20);
@@ -415,7 +418,7 @@ fn all_active() -> Harness {
 }
 
 /// Changes the health of a region, and returns the runs that follow, each with its load.
-fn loads_after(harness: &mut Harness, region: &str, observation: Observation) -> Vec<String> {
+fn loads_after(harness: &mut Harness, region: &str, observation: ProbeObservation) -> Vec<String> {
     let earlier = harness.runs().len();
     harness.set_observation(region, observation);
     harness.run_for(40);

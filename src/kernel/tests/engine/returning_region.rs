@@ -47,7 +47,7 @@ fn steps_after_return(mode: Mode) -> Vec<String> {
             small_plan("reprotect", "rejoin", EffectKind::Call),
         ];
     }));
-    let primary = || up_with(Facts { role: Some(Role::Primary), ..Facts::default() });
+    let primary = || up_with(ProbeFacts { role: Some(Role::Primary), ..ProbeFacts::default() });
     harness.set_observation("db", primary());
     harness.run_for(10);
     harness.fail_probes(&["db", "api"]);

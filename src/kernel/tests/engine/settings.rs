@@ -252,20 +252,20 @@ pub fn slow_plan_settings() -> Settings {
     })
 }
 
-pub fn up() -> Observation {
-    Observation::up(Duration::from_millis(5))
+pub fn up() -> ProbeObservation {
+    ProbeObservation::up(Duration::from_millis(5))
 }
 
-pub fn failing_probe() -> Observation {
-    Observation::down(CauseKind::ConnectionRefused, "refused")
+pub fn failing_probe() -> ProbeObservation {
+    ProbeObservation::down(CauseKind::ConnectionRefused, "refused")
 }
 
-pub fn unknown_probe() -> Observation {
-    Observation::unknown(CauseKind::LocalResource, "no socket")
+pub fn unknown_probe() -> ProbeObservation {
+    ProbeObservation::unknown(CauseKind::LocalResource, "no socket")
 }
 
-pub fn up_with(facts: Facts) -> Observation {
-    Observation::Up { latency: Duration::from_millis(5), facts: Some(Box::new(facts)), degraded: None }
+pub fn up_with(facts: ProbeFacts) -> ProbeObservation {
+    ProbeObservation::Up { latency: Duration::from_millis(5), facts: Some(Box::new(facts)), degraded: None }
 }
 
 /// Returns the standby's replication identity.
@@ -274,41 +274,41 @@ fn follower() -> Follower {
 }
 
 /// Returns an observation of a primary whose commits wait for the standby.
-pub fn synchronous_primary() -> Observation {
-    up_with(Facts {
+pub fn synchronous_primary() -> ProbeObservation {
+    up_with(ProbeFacts {
         role: Some(Role::Primary),
         synchronous: Some(true),
         waits_for: vec![follower()],
-        ..Facts::default()
+        ..ProbeFacts::default()
     })
 }
 
 /// Returns an observation of a streaming standby with the given lag.
-pub fn lagging(lag: Duration) -> Observation {
-    up_with(Facts {
+pub fn lagging(lag: Duration) -> ProbeObservation {
+    up_with(ProbeFacts {
         role: Some(Role::Replica),
         lag: Some(Lag { time: lag, bytes: None }),
         streaming: Some(true),
         follower: Some(follower()),
-        ..Facts::default()
+        ..ProbeFacts::default()
     })
 }
 
 /// Returns an observation of a streaming standby with the given position and lag.
-pub fn standby_at(offset: u64, transaction: u64, lag_ms: u64) -> Observation {
-    up_with(Facts {
+pub fn standby_at(offset: u64, transaction: u64, lag_ms: u64) -> ProbeObservation {
+    up_with(ProbeFacts {
         role: Some(Role::Replica),
         streaming: Some(true),
         lag: Some(Lag { time: Duration::from_millis(lag_ms), bytes: None }),
         offset: Some(offset),
         transaction: Some(transaction),
-        ..Facts::default()
+        ..ProbeFacts::default()
     })
 }
 
 /// Returns an observation of a standby that is disconnected from its primary.
-pub fn disconnected_standby() -> Observation {
-    up_with(Facts { role: Some(Role::Replica), streaming: Some(false), ..Facts::default() })
+pub fn disconnected_standby() -> ProbeObservation {
+    up_with(ProbeFacts { role: Some(Role::Replica), streaming: Some(false), ..ProbeFacts::default() })
 }
 
 pub fn not_done() -> CallOutcome {

@@ -153,11 +153,11 @@ fn approval_for_stale_epoch_is_refused() {
 #[test]
 fn request_states_cost_of_waiting_and_of_failing_over() {
     let mut harness = Harness::settled(two_approvers(Mode::Approve));
-    let primary_facts = |offset, transaction| Facts {
+    let primary_facts = |offset, transaction| ProbeFacts {
         role: Some(Role::Primary),
         offset: Some(offset),
         transaction: Some(transaction),
-        ..Facts::default()
+        ..ProbeFacts::default()
     };
     for second in 0..10 {
         harness.set_observation("db", up_with(primary_facts(1_000_000 + second * 2_000, 500 + second * 4)));

@@ -8,8 +8,13 @@ use failoverd_kernel::{Command, EngineEvent};
 use crate::harness::Harness;
 use crate::settings::*;
 
-fn primary(offset: u64, transaction: u64) -> Facts {
-    Facts { role: Some(Role::Primary), offset: Some(offset), transaction: Some(transaction), ..Facts::default() }
+fn primary(offset: u64, transaction: u64) -> ProbeFacts {
+    ProbeFacts {
+        role: Some(Role::Primary),
+        offset: Some(offset),
+        transaction: Some(transaction),
+        ..ProbeFacts::default()
+    }
 }
 
 fn split_engine_notices(harness: &Harness) -> Vec<(Importance, String)> {
@@ -24,18 +29,18 @@ fn split_engine_notices(harness: &Harness) -> Vec<(Importance, String)> {
 fn failed_over() -> Harness {
     let mut harness = Harness::settled(settings_with(|s| s.scenarios[0].requires.clear()));
     harness.set_observation("db", up_with(primary(8_000, 45)));
-    harness.set_observation("standby", up_with(Facts { offset: Some(8_000), transaction: Some(45), ..replica() }));
+    harness.set_observation("standby", up_with(ProbeFacts { offset: Some(8_000), transaction: Some(45), ..replica() }));
     harness.run_for(5);
     harness.start_outage();
     harness.run_for(20);
     assert_eq!(harness.result(), Some(RunResult::Done));
-    harness.set_observation("standby", up_with(Facts { promoted_at: Some(8_000), ..primary(9_000, 50) }));
+    harness.set_observation("standby", up_with(ProbeFacts { promoted_at: Some(8_000), ..primary(9_000, 50) }));
     harness.run_for(5);
     harness
 }
 
-fn replica() -> Facts {
-    Facts { role: Some(Role::Replica), streaming: Some(true), lag: Some(Lag::default()), ..Facts::default() }
+fn replica() -> ProbeFacts {
+    ProbeFacts { role: Some(Role::Replica), streaming: Some(true), lag: Some(Lag::default()), ..ProbeFacts::default() }
 }
 
 #[test]
@@ -73,7 +78,7 @@ fn second_primary_is_reported_until_it_is_known_to_be_down() {
 }
 
 /// Promotes the standby outside of a run. Its probe sees that first, and that of the old primary then finds `old`.
-fn notices_after_promotion(old: Facts) -> Vec<(Importance, String)> {
+fn notices_after_promotion(old: ProbeFacts) -> Vec<(Importance, String)> {
     let mut harness = Harness::settled(settings_with(|s| s.scenarios[0].requires.clear()));
     harness.set_observation("db", up_with(primary(8_000, 45)));
     harness.set_observation("standby", up_with(replica()));
@@ -82,7 +87,7 @@ fn notices_after_promotion(old: Facts) -> Vec<(Importance, String)> {
     harness.set_observation("standby", up_with(primary(8_000, 45)));
     let started = harness.now.mono + Duration::from_millis(100);
     harness.set_time(started);
-    harness.send_event(EngineEvent::Observed {
+    harness.send_event(EngineEvent::Probed {
         probe: "standby".into(),
         started,
         observation: up_with(primary(8_000, 45)),
@@ -105,11 +110,11 @@ fn promotion_beside_a_writable_primary_pages_after_its_next_observation() {
 #[test]
 fn fenced_or_foreign_server_is_not_second_primary() {
     for facts in [
-        Facts { read_only: Some(true), ..primary(8_000, 45) },
-        Facts { cluster: Some("8".into()), ..primary(8_000, 45) },
+        ProbeFacts { read_only: Some(true), ..primary(8_000, 45) },
+        ProbeFacts { cluster: Some("8".into()), ..primary(8_000, 45) },
     ] {
         let mut harness = failed_over();
-        let promoted = Facts { cluster: Some("7".into()), promoted_at: Some(8_000), ..primary(9_000, 50) };
+        let promoted = ProbeFacts { cluster: Some("7".into()), promoted_at: Some(8_000), ..primary(9_000, 50) };
         harness.set_observation("standby", up_with(promoted));
         harness.run_for(5);
         harness.set_observation("db", up_with(facts));
@@ -146,14 +151,14 @@ fn returned_primary_is_fenced_if_plan_is_configured() {
             s.scenarios[0].fence_returned = Some("fence".into());
             s.plans.push(small_plan("fence", "fence-db", EffectKind::Fence));
         }));
-        let caught_up = |facts: Facts| Facts { offset: Some(8_000), ..facts };
+        let caught_up = |facts: ProbeFacts| ProbeFacts { offset: Some(8_000), ..facts };
         harness.set_observation("db", up_with(caught_up(primary(0, 45))));
         harness.set_observation("standby", up_with(caught_up(replica())));
         harness.run_for(5);
         harness.start_outage();
         harness.run_for(20);
         assert_eq!(harness.result(), Some(RunResult::Done));
-        harness.set_observation("standby", up_with(Facts { promoted_at: Some(8_000), ..primary(9_000, 50) }));
+        harness.set_observation("standby", up_with(ProbeFacts { promoted_at: Some(8_000), ..primary(9_000, 50) }));
         harness.run_for(5);
         harness.command(Command::Mode { mode: Some(mode) }).unwrap();
         harness.set_observation("db", up_with(primary(8_000, 45)));

@@ -27,8 +27,8 @@ fn window_settings() -> Settings {
     settings_with(|s| s.probes.push(window(&["api", "cache"])))
 }
 
-fn slow() -> Observation {
-    Observation::up(Duration::from_millis(900))
+fn slow() -> ProbeObservation {
+    ProbeObservation::up(Duration::from_millis(900))
 }
 
 fn window_view(harness: &Harness) -> ProbeView {
@@ -158,7 +158,7 @@ fn stall_resets_window() {
     // These attempts were in flight during the stall, which caused their latency.
     for step in 0..30 {
         let started = stall_time + Duration::from_millis(step);
-        harness.send_event(EngineEvent::Observed { probe: "api".into(), started, observation: slow() });
+        harness.send_event(EngineEvent::Probed { probe: "api".into(), started, observation: slow() });
     }
     harness.run_for(9);
     assert!(window_view(&harness).why.contains("stalled: restarted"), "{:?}", window_state(&harness));
@@ -209,7 +209,7 @@ fn overtaken_attempt_counts_in_window() {
     for second in 0..30 {
         harness.run_for(1);
         let started = harness.now.mono.minus(Duration::from_millis(400 + second));
-        harness.send_event(EngineEvent::Observed { probe: "api".into(), started, observation: slow() });
+        harness.send_event(EngineEvent::Probed { probe: "api".into(), started, observation: slow() });
     }
     assert!(window_view(&harness).degraded, "{:?}", window_state(&harness));
 }

@@ -29,7 +29,7 @@ impl Sim {
         self.trace.record(self.now, event_kind(&event), || description);
         let node = &mut self.nodes[self.current];
         node.checker.on_event(now, &event);
-        let in_precheck = matches!(&event, EngineEvent::Observed { probe, .. } if PRIMARY_PROBES.contains(&probe.as_str()))
+        let in_precheck = matches!(&event, EngineEvent::Probed { probe, .. } if PRIMARY_PROBES.contains(&probe.as_str()))
             && node.checker.durable_ledger.active_runs().next().is_some();
         let is_command = matches!(event, EngineEvent::Command { .. });
         let Some(event) = self.mutation.mutate_event(event, in_precheck) else { return Ok(()) };
@@ -307,7 +307,7 @@ impl Sim {
     fn describe_event(&mut self, event: &EngineEvent) -> String {
         let node = &mut self.nodes[self.current];
         let (source, health, started_at) = match event {
-            EngineEvent::Observed { probe, started, observation } => (probe.to_string(), observation.health(), started),
+            EngineEvent::Probed { probe, started, observation } => (probe.to_string(), observation.health(), started),
             EngineEvent::PeerVote { vantage, probe, health, seen, .. } => {
                 (format!("{vantage}: {probe}"), *health, seen)
             }
@@ -376,7 +376,7 @@ impl Sim {
 
 fn event_kind(event: &EngineEvent) -> &'static str {
     match event {
-        EngineEvent::Observed { .. } => "observed",
+        EngineEvent::Probed { .. } => "observed",
         EngineEvent::PeerVote { .. } => "vote",
         EngineEvent::Ballot { .. } => "ballot",
         EngineEvent::Tick => "tick",

@@ -143,10 +143,10 @@ impl Mutation {
     pub fn mutate_event(self, event: EngineEvent, in_precheck: bool) -> Option<EngineEvent> {
         match (self, event) {
             (Self::NoTilt, EngineEvent::Stalled { .. }) | (Self::NoDoubt, EngineEvent::StateInDoubt { .. }) => None,
-            (Self::IgnoreFailures, EngineEvent::Observed { observation: Observation::Down { .. }, .. }) => None,
-            (Self::NoPrecheck, EngineEvent::Observed { probe, started, .. }) if in_precheck => {
-                let observation = Observation::down(CauseKind::Timeout, "");
-                Some(EngineEvent::Observed { probe, started, observation })
+            (Self::IgnoreFailures, EngineEvent::Probed { observation: ProbeObservation::Down { .. }, .. }) => None,
+            (Self::NoPrecheck, EngineEvent::Probed { probe, started, .. }) if in_precheck => {
+                let observation = ProbeObservation::down(CauseKind::Timeout, "");
+                Some(EngineEvent::Probed { probe, started, observation })
             }
             (_, EngineEvent::Reload(settings)) => Some(EngineEvent::Reload(Box::new(self.mutate_settings(*settings)))),
             (_, event) => Some(event),

@@ -65,7 +65,7 @@ impl Sim {
         self.primary_offset(last).min(last.saturating_sub(self.true_lag(last)))
     }
 
-    fn observe_probe(&self, probe: &str) -> Observation {
+    fn observe_probe(&self, probe: &str) -> ProbeObservation {
         let is_isolated =
             self.current == 0 && self.case.isolation.is_some_and(|(from, to)| (from..to).contains(&self.now));
         let up = match probe {
@@ -73,36 +73,36 @@ impl Sim {
             _ => self.case.is_up(probe, self.now),
         };
         if (is_isolated && probe != STANDBY) || !up {
-            return Observation::down(CauseKind::Timeout, "");
+            return ProbeObservation::down(CauseKind::Timeout, "");
         }
         let facts = match probe {
             STANDBY => self.standby_facts(),
-            "db" => Facts {
+            "db" => ProbeFacts {
                 role: Some(Role::Primary),
                 synchronous: self.synchronous_fact(),
                 offset: self.case.reports_offsets.then(|| self.primary_offset(self.now)),
                 waits_for: if self.synchronous_fact() == Some(true) { vec![follower()] } else { Vec::new() },
-                ..Facts::default()
+                ..ProbeFacts::default()
             },
-            _ => return Observation::up(Duration::from_millis(5)),
+            _ => return ProbeObservation::up(Duration::from_millis(5)),
         };
-        Observation::Up { latency: Duration::from_millis(5), facts: Some(Box::new(facts)), degraded: None }
+        ProbeObservation::Up { latency: Duration::from_millis(5), facts: Some(Box::new(facts)), degraded: None }
     }
 
-    fn standby_facts(&self) -> Facts {
+    fn standby_facts(&self) -> ProbeFacts {
         let lag = match self.case.outages.down_since(self.now) {
             None => Some(self.true_lag(self.now)),
             Some(_) if self.case.standby_lies => Some(0),
             Some(_) => None,
         };
         let lag = lag.map(|lag| Lag { time: Duration::from_millis(lag), bytes: None });
-        Facts {
+        ProbeFacts {
             role: Some(Role::Replica),
             streaming: Some(lag.is_some()),
             lag,
             follower: Some(follower()),
             offset: self.case.reports_offsets.then(|| self.standby_offset()),
-            ..Facts::default()
+            ..ProbeFacts::default()
         }
     }
 
@@ -145,17 +145,17 @@ impl Sim {
                 }
                 3 => {
                     self.trace.count("observation unknown");
-                    observation = Observation::unknown(CauseKind::LocalResource, "");
+                    observation = ProbeObservation::unknown(CauseKind::LocalResource, "");
                 }
                 _ => {
                     self.trace.count("observation wrong");
-                    observation = Observation::down(CauseKind::Timeout, "");
+                    observation = ProbeObservation::down(CauseKind::Timeout, "");
                 }
             }
         }
         let (incarnation, started) = (self.nodes[self.current].incarnation, self.local_time().mono);
         for copy in 0..copies {
-            let event = EngineEvent::Observed { probe: probe.clone(), started, observation: observation.clone() };
+            let event = EngineEvent::Probed { probe: probe.clone(), started, observation: observation.clone() };
             self.schedule_after(wait + copy * 700, SimEvent::Deliver(incarnation, Box::new(event)));
         }
     }

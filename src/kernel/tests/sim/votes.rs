@@ -73,7 +73,7 @@ impl Votes {
         }
     }
 
-    pub fn record_observation(&mut self, settings: &ProbeSettings, started: MonoTime, observation: &Observation) {
+    pub fn record_observation(&mut self, settings: &ProbeSettings, started: MonoTime, observation: &ProbeObservation) {
         let local = self.local.entry(settings.name.clone()).or_default();
         if local.newest.is_some_and(|newest| started <= newest) {
             return;

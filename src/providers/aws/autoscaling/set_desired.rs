@@ -11,7 +11,6 @@ use super::AutoscalingSetDesired;
 use crate::aws;
 use crate::aws::serving::{healthy_targets, required_count};
 use crate::sdk::action::autoscaler::{EPOCH_TAG, TAG_TIMEOUT, warn_if_untagged};
-use crate::sdk::action::blocker::stalled;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, is_enough};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::failure::one_line;
@@ -241,7 +240,7 @@ impl TryAction for SetDesired {
             return Ok(Verified::yes(evidence));
         }
         Ok(match self.launch_failure(&asg, deadline).await {
-            Some(reason) => stalled(&reason, &evidence),
+            Some(reason) => context.stalled(&reason, &evidence),
             None => Verified::NotYet { evidence },
         })
     }

@@ -8,10 +8,10 @@ use super::CloudwatchAlarmProbe;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, down, unknown};
-use crate::sdk::prober::{ProbeBuildError, ProbeContext, to_observation};
-use crate::sdk::traits::{AnyProbe, Probe};
+use crate::sdk::prober::{ProbeBuildError, ProbeContext, observation_of};
+use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters, Requirements};
-use kernel::model::{CauseKind, HumanDuration, Observation};
+use kernel::model::{CauseKind, HumanDuration, ProbeObservation};
 
 use crate::aws::probe_client::AwsProbeClient;
 use crate::sdk::clients::Api;
@@ -79,9 +79,9 @@ impl Alarm {
     }
 }
 
-impl Probe for Alarm {
-    async fn attempt(&self) -> Observation {
+impl Prober for Alarm {
+    async fn attempt(&self) -> ProbeObservation {
         let started = Instant::now();
-        to_observation(self.check().await.map(|()| None), started.elapsed())
+        observation_of(self.check().await.map(|()| None), started.elapsed())
     }
 }

@@ -14,10 +14,10 @@ use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, down, unknown};
 use crate::sdk::prober::classify::ProbeError;
-use crate::sdk::prober::{ProbeBuildError, ProbeContext, read_server_name, to_observation, with_facts};
-use crate::sdk::traits::{AnyProbe, Probe};
+use crate::sdk::prober::{ProbeBuildError, ProbeContext, observation_of, observation_with_facts, read_server_name};
+use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters, Requirements};
-use kernel::model::{CauseKind, Facts, HumanDuration, Observation};
+use kernel::model::{CauseKind, HumanDuration, ProbeFacts, ProbeObservation};
 
 /// Maximum number of the newest periods that may be missing. CloudWatch publishes datapoints a minute or two late.
 const MAX_LATE_PERIODS: u32 = 2;
@@ -102,17 +102,21 @@ impl Cloudwatch {
         (time(start), time(end))
     }
 
-    async fn check(&self, started: Instant) -> Result<Observation, ProbeError> {
+    async fn check(&self, started: Instant) -> Result<ProbeObservation, ProbeError> {
         let (queries, window) = (self.build_queries().await?, self.window(SystemTime::now()));
         let series = read_series(&self.account, queries, window, self.account.deadline()).await?;
         let values = series.iter().take(self.config.window_size() as usize).map(|point| point.value);
         let Some(metric) = self.config.lag_metric() else {
-            return Ok(to_observation(self.evaluate(&values.collect::<Vec<_>>()).map(|()| None), started.elapsed()));
+            return Ok(observation_of(self.evaluate(&values.collect::<Vec<_>>()).map(|()| None), started.elapsed()));
         };
         // A lag of -1 was not measured, so it is missing rather than below the threshold.
         let values: Vec<f64> = values.filter(|value| *value >= 0.0).collect();
         let lag = series.first().and_then(|newest| metric.lag(*newest, SystemTime::now()));
-        Ok(with_facts(self.evaluate(&values), Facts { lag, ..Facts::default() }, started.elapsed()))
+        Ok(observation_with_facts(
+            self.evaluate(&values),
+            ProbeFacts { lag, ..ProbeFacts::default() },
+            started.elapsed(),
+        ))
     }
 
     /// Evaluates the datapoints against the threshold. Missing datapoints make the result unknown only if they could
@@ -155,9 +159,9 @@ fn metric_query(metric: &CloudwatchMetric, dimensions: Vec<Dimension>, return_da
     MetricDataQuery::builder().id(&metric.id).metric_stat(stat).return_data(return_data).build()
 }
 
-impl Probe for Cloudwatch {
-    async fn attempt(&self) -> Observation {
-        self.check(Instant::now()).await.unwrap_or_else(Observation::from)
+impl Prober for Cloudwatch {
+    async fn attempt(&self) -> ProbeObservation {
+        self.check(Instant::now()).await.unwrap_or_else(ProbeObservation::from)
     }
 }
 
@@ -197,7 +201,7 @@ mod tests {
         ] {
             let actual = match probe(2, 3).evaluate(datapoints) {
                 Ok(()) => Health::Up,
-                Err(fault) => Observation::from(fault).health(),
+                Err(fault) => ProbeObservation::from(fault).health(),
             };
             assert_eq!(actual, health, "{datapoints:?}");
         }

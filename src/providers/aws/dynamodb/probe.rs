@@ -11,10 +11,10 @@ use crate::sdk::config::path::Path;
 use crate::sdk::failure::one_line;
 use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, degraded, down, unknown};
 use crate::sdk::prober::classify::ProbeError;
-use crate::sdk::prober::{ProbeBuildError, ProbeContext, to_observation};
-use crate::sdk::traits::{AnyProbe, Probe};
+use crate::sdk::prober::{ProbeBuildError, ProbeContext, observation_of};
+use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters, Requirements};
-use kernel::model::{Cause, CauseKind, HumanDuration, Observation};
+use kernel::model::{Cause, CauseKind, HumanDuration, ProbeObservation};
 
 /// The causes that this probe can report.
 const CAUSES: &[CauseRow] = &[
@@ -95,10 +95,10 @@ fn evaluate_status(subject: &str, status: &str) -> Result<Option<Cause>, ProbeEr
     }
 }
 
-impl Probe for Dynamodb {
-    async fn attempt(&self) -> Observation {
+impl Prober for Dynamodb {
+    async fn attempt(&self) -> ProbeObservation {
         let started = Instant::now();
-        to_observation(self.check().await, started.elapsed())
+        observation_of(self.check().await, started.elapsed())
     }
 }
 

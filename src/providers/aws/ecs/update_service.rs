@@ -12,7 +12,6 @@ use super::deployment::{Rollout, StartedDeployment, placement_failure, primary_d
 use crate::aws;
 use crate::aws::serving::{healthy_targets, required_count};
 use crate::sdk::action::autoscaler::{EPOCH_TAG, TAG_TIMEOUT, warn_if_untagged};
-use crate::sdk::action::blocker::stalled;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, is_enough};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::failure::one_line;
@@ -223,7 +222,7 @@ impl TryAction for UpdateService {
             return Ok(Verified::yes(evidence));
         }
         Ok(match placement_failure(&ecs_service, Timestamp::now()) {
-            Some(reason) => stalled(&one_line(reason), &evidence),
+            Some(reason) => context.stalled(&one_line(reason), &evidence),
             None => Verified::NotYet { evidence },
         })
     }

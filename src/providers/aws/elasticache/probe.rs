@@ -18,9 +18,9 @@ use crate::sdk::failure::one_line;
 use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, degraded, down, unknown};
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
-use crate::sdk::traits::{AnyProbe, Probe};
+use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters, Requirements};
-use kernel::model::{Cause, CauseKind, Facts, HumanDuration, Lag, Observation, Role};
+use kernel::model::{Cause, CauseKind, HumanDuration, Lag, ProbeFacts, ProbeObservation, Role};
 
 /// The causes that this probe can report.
 const CAUSES: &[CauseRow] = &[
@@ -70,7 +70,7 @@ impl Elasticache {
         }
     }
 
-    async fn check(&self, started: Instant) -> Result<Observation, ProbeError> {
+    async fn check(&self, started: Instant) -> Result<ProbeObservation, ProbeError> {
         let deadline = self.account.deadline();
         let clients = self.account.clients(deadline).await?;
         let request = clients
@@ -83,20 +83,25 @@ impl Elasticache {
             ProbeError::local(CauseKind::ControlPlane, "elasticache DescribeReplicationGroups: an empty answer")
         })?;
         let (health, latency) = (evaluate(&self.group, group), started.elapsed());
-        let degraded = match health.map_err(Observation::from) {
+        let degraded = match health.map_err(ProbeObservation::from) {
             Ok(degraded) => degraded,
-            Err(Observation::Down { cause, .. }) => return Ok(local_failover(group).down(cause)),
+            Err(ProbeObservation::Down { cause, .. }) => return Ok(local_failover(group).down(cause)),
             Err(failure) => return Ok(failure),
         };
         let facts = match &self.datastore {
             Some(datastore) => Some(Box::new(self.fetch_facts(datastore, group, deadline).await?)),
             None => None,
         };
-        Ok(Observation::Up { latency, facts, degraded })
+        Ok(ProbeObservation::Up { latency, facts, degraded })
     }
 
     /// Returns the role in the global datastore. A detached group accepts writes, and no secondary follows it.
-    async fn fetch_facts(&self, name: &str, group: &ReplicationGroup, deadline: Instant) -> Result<Facts, ProbeError> {
+    async fn fetch_facts(
+        &self,
+        name: &str,
+        group: &ReplicationGroup,
+        deadline: Instant,
+    ) -> Result<ProbeFacts, ProbeError> {
         const OPERATION: &str = "elasticache DescribeGlobalReplicationGroups";
         let client = self.account.clients(deadline).await?.api(aws_sdk_elasticache::Client::new);
         let request = client.describe_global_replication_groups().global_replication_group_id(name);
@@ -106,15 +111,15 @@ impl Elasticache {
         let datastore = response.global_replication_groups().first();
         let datastore = datastore
             .ok_or_else(|| ProbeError::local(CauseKind::ControlPlane, format!("{OPERATION}: an empty answer")))?;
-        let primary = Facts { role: Some(Role::Primary), figures: local_failover(group).figures(), ..Facts::default() };
+        let primary = local_failover(group).add_to(ProbeFacts { role: Some(Role::Primary), ..ProbeFacts::default() });
         Ok(match Membership::of(datastore, &self.region, &self.group) {
             Membership::Primary => primary,
-            Membership::Detached => Facts { streaming: Some(false), ..primary },
-            Membership::Secondary { is_associated, .. } => Facts {
+            Membership::Detached => ProbeFacts { streaming: Some(false), ..primary },
+            Membership::Secondary { is_associated, .. } => ProbeFacts {
                 role: Some(Role::Replica),
                 streaming: Some(is_associated),
                 lag: if is_associated { self.read_lag(group, deadline).await } else { None },
-                ..Facts::default()
+                ..ProbeFacts::default()
             },
         })
     }
@@ -134,7 +139,7 @@ impl Elasticache {
                 Ok(None) => {}
                 Ok(lag) => return lag,
                 Err(error) => {
-                    if let Some(cause) = Observation::from(error).cause()
+                    if let Some(cause) = ProbeObservation::from(error).cause()
                         && !failed_before
                     {
                         tracing::warn!("the replication lag of {} is unknown: {}", self.group, cause.detail);
@@ -191,8 +196,8 @@ fn has_no_primary(shard: &NodeGroup) -> bool {
     !roles.is_empty() && !roles.contains(&"primary")
 }
 
-impl Probe for Elasticache {
-    async fn attempt(&self) -> Observation {
-        self.check(Instant::now()).await.unwrap_or_else(Observation::from)
+impl Prober for Elasticache {
+    async fn attempt(&self) -> ProbeObservation {
+        self.check(Instant::now()).await.unwrap_or_else(ProbeObservation::from)
     }
 }

@@ -14,10 +14,10 @@ use crate::sdk::failure::one_line;
 use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, degraded};
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::stage::{Stage, in_stage};
-use crate::sdk::prober::{ProbeBuildError, ProbeContext, to_observation};
-use crate::sdk::traits::{AnyProbe, Probe};
+use crate::sdk::prober::{ProbeBuildError, ProbeContext, observation_of};
+use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters, Requirements};
-use kernel::model::{Cause, CauseKind, HumanDuration, Observation};
+use kernel::model::{Cause, CauseKind, HumanDuration, ProbeObservation};
 
 /// The causes that this probe can report.
 const CAUSES: &[CauseRow] =
@@ -120,10 +120,10 @@ fn endpoint_regions(region: &str) -> &'static [&'static str] {
     }
 }
 
-impl Probe for AwsHealth {
-    async fn attempt(&self) -> Observation {
+impl Prober for AwsHealth {
+    async fn attempt(&self) -> ProbeObservation {
         let started = Instant::now();
-        to_observation(self.check().await, started.elapsed())
+        observation_of(self.check().await, started.elapsed())
     }
 }
 

@@ -9,7 +9,7 @@ use aws_sdk_rds::types::{Event, SourceType};
 
 use crate::aws::probe_client::AwsProbeClient;
 use crate::sdk::prober::classify::ProbeError;
-use kernel::model::{CauseKind, Observation};
+use kernel::model::{CauseKind, ProbeObservation};
 
 /// Older events are not read, so work whose end was never reported counts as over after this time.
 const WINDOW_MINUTES: i32 = 20;
@@ -33,7 +33,7 @@ impl RepairEvents {
         match fetch(account, instance, now + deadline.saturating_duration_since(now) / 2).await {
             Ok(events) => is_open(&events),
             Err(error) => {
-                let observation = Observation::from(error);
+                let observation = ProbeObservation::from(error);
                 if let Some(cause) = observation.cause().filter(|cause| cause.kind == CauseKind::LocalPermission)
                     && denied_at().replace(now).is_none()
                 {

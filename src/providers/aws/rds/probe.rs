@@ -24,9 +24,9 @@ use crate::sdk::failure::one_line;
 use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, degraded, down, unknown};
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext, read_server_name};
-use crate::sdk::traits::{AnyProbe, Probe};
+use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters, Requirements};
-use kernel::model::{Cause, CauseKind, Epoch, Facts, HumanDuration, Lag, Observation, Role, Symptom};
+use kernel::model::{Cause, CauseKind, Epoch, HumanDuration, Lag, ProbeFacts, ProbeObservation, Role, Symptom};
 
 /// The causes that this probe can report.
 const CAUSES: &[CauseRow] = &[
@@ -87,7 +87,7 @@ struct DatabaseState {
     /// The instance that takes the writes, or would.
     writer: Option<String>,
     /// The role and replication facts, without the lag.
-    facts: Facts,
+    facts: ProbeFacts,
     /// The epoch in the tags. `None` for a cluster without one, because a global failover stores none.
     epoch: Option<u64>,
     /// The reason why a replica is not replicating.
@@ -105,15 +105,15 @@ impl DatabaseState {
         let mut facts = match source {
             Some(source) => replica_facts(source, problem.is_none()),
             // The description of a cluster member does not include its role.
-            None if parent_cluster(db_instance).is_some() => Facts::default(),
-            None => Facts {
+            None if parent_cluster(db_instance).is_some() => ProbeFacts::default(),
+            None => ProbeFacts {
                 role: Some(Role::Primary),
                 read_only: fence::is_fenced(db_instance).then_some(true),
                 // Replicas stay with a renamed instance, and go on replicating, so only the snapshot that has taken
                 // its name shows the break. That a replica is listed does not prove that it streams.
                 // <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/USER_RenameInstance.html>
                 streaming: if has_replicas { None } else { Some(false) },
-                ..Facts::default()
+                ..ProbeFacts::default()
             },
         };
         // `stopped` is a person's doing.
@@ -165,17 +165,17 @@ impl DatabaseState {
     fn with_membership(self, name: &str, membership: &Membership<'_>) -> Self {
         match *membership {
             Membership::Primary | Membership::Detached => Self {
-                facts: Facts {
+                facts: ProbeFacts {
                     role: Some(Role::Primary),
                     streaming: matches!(membership, Membership::Detached).then_some(false),
-                    ..Facts::default()
+                    ..ProbeFacts::default()
                 },
                 replication_problem: None,
                 lag_metric: None,
                 ..self
             },
             Membership::Secondary { primary, is_synchronized } => Self {
-                facts: Facts { source: primary.map(str::to_owned), ..replica_facts("", is_synchronized) },
+                facts: ProbeFacts { source: primary.map(str::to_owned), ..replica_facts("", is_synchronized) },
                 replication_problem: (!is_synchronized).then(|| format!("{name} is not synchronized with its primary")),
                 lag_metric: Some((LagMetric::AuroraGlobal, name.to_owned())),
                 ..self
@@ -184,12 +184,12 @@ impl DatabaseState {
     }
 }
 
-fn replica_facts(source: &str, is_replicating: bool) -> Facts {
-    Facts {
+fn replica_facts(source: &str, is_replicating: bool) -> ProbeFacts {
+    ProbeFacts {
         role: Some(Role::Replica),
         source: Some(source.to_owned()),
         streaming: Some(is_replicating),
-        ..Facts::default()
+        ..ProbeFacts::default()
     }
 }
 
@@ -279,7 +279,7 @@ impl Rds {
         let result = metric.read(&self.cloudwatch, id, now + deadline.saturating_duration_since(now) / 2).await;
         let failed_before = self.lag_read_failing.swap(result.is_err(), Ordering::Relaxed);
         result.unwrap_or_else(|fault| {
-            if let Some(cause) = Observation::from(fault).cause()
+            if let Some(cause) = ProbeObservation::from(fault).cause()
                 && !failed_before
             {
                 tracing::warn!("the replication lag of {} is unknown: {}", state.label, cause.detail);
@@ -288,24 +288,23 @@ impl Rds {
         })
     }
 
-    async fn check(&self, started: Instant) -> Result<Observation, ProbeError> {
+    async fn check(&self, started: Instant) -> Result<ProbeObservation, ProbeError> {
         let deadline = self.account.deadline();
         let state = self.fetch_state(deadline).await?;
         let health = self.evaluate_health(&state, deadline).await;
         let latency = started.elapsed();
         let local_failover = self.read_local_failover(&state, deadline).await;
-        let degraded = match (health.map_err(Observation::from), local_failover) {
+        let degraded = match (health.map_err(ProbeObservation::from), local_failover) {
             (Ok(degraded), _) => degraded,
-            (Err(Observation::Down { cause, .. }), Some(local_failover)) => return Ok(local_failover.down(cause)),
+            (Err(ProbeObservation::Down { cause, .. }), Some(local_failover)) => return Ok(local_failover.down(cause)),
             (Err(failure), _) => return Ok(failure),
         };
-        let figures = local_failover.map(LocalFailover::figures).unwrap_or_default();
-        let mut facts = Facts { lag: self.read_lag(&state, deadline).await, ..state.facts };
-        facts.figures.extend(figures);
-        if let Some(epoch) = state.epoch {
-            facts.set_epoch(Epoch(epoch));
+        let lag = self.read_lag(&state, deadline).await;
+        let mut facts = ProbeFacts { lag, epoch: state.epoch.map(Epoch), ..state.facts };
+        if let Some(local_failover) = local_failover {
+            facts = local_failover.add_to(facts);
         }
-        Ok(Observation::Up { latency, facts: (facts != Facts::default()).then(|| Box::new(facts)), degraded })
+        Ok(ProbeObservation::Up { latency, facts: (facts != ProbeFacts::default()).then(|| Box::new(facts)), degraded })
     }
 
     /// Returns what RDS does by itself about a failure of a primary.
@@ -355,8 +354,8 @@ fn describe_scheduled(action: &PendingMaintenanceAction) -> Option<String> {
     Some(format!("{} on {date}", one_line(action.action().unwrap_or("maintenance"))))
 }
 
-impl Probe for Rds {
-    async fn attempt(&self) -> Observation {
-        self.check(Instant::now()).await.unwrap_or_else(Observation::from)
+impl Prober for Rds {
+    async fn attempt(&self) -> ProbeObservation {
+        self.check(Instant::now()).await.unwrap_or_else(ProbeObservation::from)
     }
 }

@@ -14,10 +14,10 @@ use crate::sdk::config::path::Path;
 use crate::sdk::failure::one_line;
 use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, down};
 use crate::sdk::prober::classify::ProbeError;
-use crate::sdk::prober::{ProbeBuildError, ProbeContext, check_age, to_observation};
-use crate::sdk::traits::{AnyProbe, Probe};
+use crate::sdk::prober::{ProbeBuildError, ProbeContext, check_age, observation_of};
+use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters, Requirements};
-use kernel::model::{Cause, CauseKind, HumanDuration, Observation};
+use kernel::model::{Cause, CauseKind, HumanDuration, ProbeObservation};
 
 /// Maximum number of pages that are listed, at 1000 keys per page.
 const MAX_PAGES: usize = 20;
@@ -104,9 +104,9 @@ impl S3Age {
     }
 }
 
-impl Probe for S3Age {
-    async fn attempt(&self) -> Observation {
+impl Prober for S3Age {
+    async fn attempt(&self) -> ProbeObservation {
         let started = Instant::now();
-        to_observation(self.check().await, started.elapsed())
+        observation_of(self.check().await, started.elapsed())
     }
 }

@@ -20,7 +20,7 @@ async fn classifies_dns_responses() {
         ("long", "A", &["192.0.2.2"]),
         ("lossy", "A", &["192.0.2.1"]),
     ] {
-        let observation = attempt(&*dns(name, record, expect), LONG_TIMEOUT).await;
+        let observation = run_attempt(&*dns(name, record, expect), LONG_TIMEOUT).await;
         assert_eq!(observation.health(), Health::Up, "{name}: {observation:?}");
     }
     for (name, record, expect, kind) in [
@@ -33,11 +33,11 @@ async fn classifies_dns_responses() {
         ("failing", "A", &[], CauseKind::NameServerFailure),
         ("refusing", "A", &[], CauseKind::NameServerFailure),
     ] {
-        assert_observed(&attempt(&*dns(name, record, expect), LONG_TIMEOUT).await, Health::Down, kind);
+        assert_observed(&run_attempt(&*dns(name, record, expect), LONG_TIMEOUT).await, Health::Down, kind);
     }
-    assert_observed(&attempt(&*dns("silent", "A", &[]), SHORT_TIMEOUT).await, Health::Down, CauseKind::Timeout);
+    assert_observed(&run_attempt(&*dns("silent", "A", &[]), SHORT_TIMEOUT).await, Health::Down, CauseKind::Timeout);
     let unreachable_server = probe(json!({ "dns": { "name": "up.example", "server": closed_port().await } }));
-    assert_observed(&attempt(&*unreachable_server, LONG_TIMEOUT).await, Health::Down, CauseKind::ConnectionRefused);
+    assert_observed(&run_attempt(&*unreachable_server, LONG_TIMEOUT).await, Health::Down, CauseKind::ConnectionRefused);
 }
 
 #[tokio::test]
@@ -46,7 +46,7 @@ async fn queries_a_server_by_name_over_tcp() {
     udp.abort();
     let server = format!("localhost:{}", server.port());
     let over = |transport| probe(json!({ "dns": { "name": "up.example", "server": server, "transport": transport } }));
-    assert_eq!(attempt(&*over("tcp"), LONG_TIMEOUT).await.health(), Health::Up);
-    assert_eq!(attempt(&*over("udp"), SHORT_TIMEOUT).await.health(), Health::Down);
+    assert_eq!(run_attempt(&*over("tcp"), LONG_TIMEOUT).await.health(), Health::Up);
+    assert_eq!(run_attempt(&*over("udp"), SHORT_TIMEOUT).await.health(), Health::Down);
     assert!(build_error(json!({ "dns": { "name": "up.example", "server": "a:b" } })).starts_with("server:"));
 }

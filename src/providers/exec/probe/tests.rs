@@ -7,7 +7,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use crate::sdk::probe::tests::*;
-use kernel::model::Facts;
+use kernel::model::ProbeFacts;
 
 /// A plugin script in its own temporary directory.
 struct Plugin {
@@ -33,8 +33,8 @@ impl Plugin {
         kind.build(&ProbeContext::new(ProbeClients::system(), timeout)).unwrap()
     }
 
-    async fn observe(&self) -> Observation {
-        attempt(&*self.probe(LONG_TIMEOUT, json!({})), LONG_TIMEOUT).await
+    async fn observe(&self) -> ProbeObservation {
+        run_attempt(&*self.probe(LONG_TIMEOUT, json!({})), LONG_TIMEOUT).await
     }
 
     /// Returns the `/proc` path of the process whose PID the script wrote to this file.
@@ -97,14 +97,22 @@ async fn perfdata_becomes_facts() {
     let observation = Plugin::new(r#"echo "OK | 'used space'=93.5%;80;90 load=0.2"; exit 1"#).observe().await;
     let figures: Vec<(String, f64, String)> = observation
         .facts()
-        .map(|Facts { figures, .. }| {
-            figures
+        .map(|ProbeFacts { measurements, .. }| {
+            measurements
                 .iter()
                 .map(|measurement| (measurement.name.clone(), measurement.value, measurement.unit.clone()))
                 .collect()
         })
         .unwrap_or_default();
     assert_eq!(figures, [("used space".into(), 93.5, "%".into()), ("load".into(), 0.2, String::new())]);
+}
+
+#[tokio::test]
+async fn perfdata_is_only_measurements_whatever_its_labels() {
+    let observation = Plugin::new("echo 'OK | held=1 failoverd_epoch=9 local_failover=60s'").observe().await;
+    let facts = observation.facts().unwrap().clone();
+    assert_eq!(facts.measurements.len(), 3);
+    assert_eq!(ProbeFacts { measurements: Vec::new(), ..facts }, ProbeFacts::default());
 }
 
 #[tokio::test]
@@ -116,7 +124,7 @@ async fn detail_is_one_sanitized_redacted_line() {
         "printf 'login with %s\\033[31m failed\\r | canary-secret=1\\n' \"$PASSWORD\"; head -c 5000 /dev/zero | tr '\\0' x; exit 2",
     );
     let probe = plugin.probe(LONG_TIMEOUT, json!({ "environment": { "PASSWORD": { "file": file } } }));
-    let observation = attempt(&*probe, LONG_TIMEOUT).await;
+    let observation = run_attempt(&*probe, LONG_TIMEOUT).await;
     assert_observed(&observation, Health::Down, CauseKind::PluginCritical);
     let detail = &observation.cause().unwrap().detail;
     assert_eq!(detail, "login with [redacted] [31m failed");
@@ -124,14 +132,14 @@ async fn detail_is_one_sanitized_redacted_line() {
     let long = Plugin::new("head -c 5000 /dev/zero | tr '\\0' x; exit 2").observe().await;
     assert!(long.cause().unwrap().detail.chars().count() <= 301, "{long:?}");
     std::fs::remove_file(&file).unwrap();
-    assert_observed(&attempt(&*probe, LONG_TIMEOUT).await, Health::Unknown, CauseKind::LocalCredentials);
+    assert_observed(&run_attempt(&*probe, LONG_TIMEOUT).await, Health::Unknown, CauseKind::LocalCredentials);
 }
 
 #[tokio::test]
 async fn environment_has_only_configured_variables() {
     let plugin = Plugin::new("/usr/bin/env | cut -d= -f1 | sort | tr '\\n' ' '; exit 2");
     let probe = plugin.probe(LONG_TIMEOUT, json!({ "environment": { "TARGET": "db.example" } }));
-    let observation = attempt(&*probe, LONG_TIMEOUT).await;
+    let observation = run_attempt(&*probe, LONG_TIMEOUT).await;
     let names: Vec<&str> = observation.cause().unwrap().detail.split(' ').collect();
     // The shell itself sets PWD and, in some shells, a few more variables.
     let passed: Vec<&str> = names.into_iter().filter(|name| !["PWD", "OLDPWD", "SHLVL", "_"].contains(name)).collect();
@@ -162,7 +170,7 @@ async fn hung_plugin_is_unknown_and_killed_with_descendants() {
     let plugin = Plugin::new(&format!("{FORKING_SCRIPT}; echo waiting; sleep 600"));
     let timeout = Duration::from_secs(2);
     let started = Instant::now();
-    let observation = attempt(&*plugin.probe(timeout, json!({})), timeout).await;
+    let observation = run_attempt(&*plugin.probe(timeout, json!({})), timeout).await;
     assert_observed(&observation, Health::Unknown, CauseKind::PluginUnknown);
     assert!(observation.cause().unwrap().detail.contains("killed"), "{observation:?}");
     assert!(started.elapsed() < timeout + LONG_TIMEOUT / 2, "{:?}", started.elapsed());
@@ -176,7 +184,7 @@ async fn hung_plugin_is_unknown_and_killed_with_descendants() {
 async fn cancelled_attempt_leaves_no_processes() {
     let plugin = Plugin::new(&format!("{FORKING_SCRIPT}; sleep 600"));
     let probe = plugin.probe(LONG_TIMEOUT, json!({}));
-    let task = tokio::spawn(async move { probe.attempt().await });
+    let task = tokio::spawn(async move { probe.attempt_typed().await });
     let processes = [
         plugin.wait_for_process("child").await,
         plugin.wait_for_process("left").await,
@@ -204,7 +212,7 @@ async fn finished_plugin_leaves_no_processes() {
 async fn output_flood_is_bounded() {
     let plugin = Plugin::new("echo 'OK - first'; exec yes 'flood | a=1'");
     let timeout = Duration::from_secs(2);
-    let observation = attempt(&*plugin.probe(timeout, json!({})), timeout).await;
+    let observation = run_attempt(&*plugin.probe(timeout, json!({})), timeout).await;
     assert_observed(&observation, Health::Unknown, CauseKind::PluginUnknown);
     let finite =
         Plugin::new("echo 'BAD - first | a=1'; head -c 3000000 /dev/zero | tr '\\0' x; exit 2").observe().await;

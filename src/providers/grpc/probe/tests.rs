@@ -87,22 +87,22 @@ async fn reports_status_per_service() {
     let (server, reporter) = start_health_server(None).await;
     let (overall, orders) = (grpc_probe(&server, ""), grpc_probe(&server, "shop.Orders"));
     for _ in 0..3 {
-        let observation = attempt(&*overall, LONG_TIMEOUT).await;
+        let observation = run_attempt(&*overall, LONG_TIMEOUT).await;
         assert_eq!((observation.health(), observation.cause()), (Health::Up, None), "{observation:?}");
     }
     assert_eq!(server.connections(), 1, "the connection is kept");
-    assert_observed(&attempt(&*orders, LONG_TIMEOUT).await, Health::Down, CauseKind::NotFound);
+    assert_observed(&run_attempt(&*orders, LONG_TIMEOUT).await, Health::Down, CauseKind::NotFound);
     for (status, expected) in [
         (ServingStatus::NotServing, Some(CauseKind::NotServing)),
         (ServingStatus::Serving, None),
         (ServingStatus::Unknown, Some(CauseKind::NotServing)),
     ] {
         reporter.set_service_status("shop.Orders", status).await;
-        let observation = attempt(&*orders, LONG_TIMEOUT).await;
+        let observation = run_attempt(&*orders, LONG_TIMEOUT).await;
         assert_eq!(observation.cause().map(|cause| cause.kind), expected, "{observation:?}");
         assert_eq!(observation.health(), if expected.is_some() { Health::Down } else { Health::Up });
     }
-    assert_eq!(attempt(&*overall, LONG_TIMEOUT).await.health(), Health::Up, "the server as a whole serves");
+    assert_eq!(run_attempt(&*overall, LONG_TIMEOUT).await.health(), Health::Up, "the server as a whole serves");
 }
 
 #[tokio::test]
@@ -113,16 +113,16 @@ async fn verifies_certificate_and_negotiates_http2() {
         probe(json!({ "grpc": { "url": format!("https://{}", server.address), "ca_file": authority.file() } }))
     };
     let (server, _reporter) = start_health_server(Some(identity.acceptor(&[b"h2"]))).await;
-    let observation = attempt(&*tls_probe(&server, &trusted), LONG_TIMEOUT).await;
+    let observation = run_attempt(&*tls_probe(&server, &trusted), LONG_TIMEOUT).await;
     assert_eq!(observation.health(), Health::Up, "{observation:?}");
     assert_observed(
-        &attempt(&*tls_probe(&server, &Authority::new()), LONG_TIMEOUT).await,
+        &run_attempt(&*tls_probe(&server, &Authority::new()), LONG_TIMEOUT).await,
         Health::Down,
         CauseKind::Tls,
     );
     let (http1_server, _reporter) = start_health_server(Some(identity.acceptor(&[b"http/1.1"]))).await;
     assert_observed(
-        &attempt(&*tls_probe(&http1_server, &trusted), LONG_TIMEOUT).await,
+        &run_attempt(&*tls_probe(&http1_server, &trusted), LONG_TIMEOUT).await,
         Health::Unknown,
         CauseKind::Tls,
     );
@@ -140,7 +140,7 @@ async fn classifies_error_responses() {
         (Code::ResourceExhausted, Health::Unknown, CauseKind::LocalThrottled),
     ] {
         let server = start_failing_server(Status::new(code, "for a reason")).await;
-        let observation = attempt(&*grpc_probe(&server, ""), LONG_TIMEOUT).await;
+        let observation = run_attempt(&*grpc_probe(&server, ""), LONG_TIMEOUT).await;
         assert_observed(&observation, health, kind);
         assert!(observation.cause().unwrap().detail.contains("for a reason"), "{observation:?}");
     }
@@ -153,11 +153,11 @@ async fn classifies_error_responses() {
     ] {
         let server =
             start_server(move || async move { Response::builder().status(status).body(Body::empty()).unwrap() }).await;
-        assert_observed(&attempt(&*grpc_probe(&server, ""), LONG_TIMEOUT).await, health, kind);
+        assert_observed(&run_attempt(&*grpc_probe(&server, ""), LONG_TIMEOUT).await, health, kind);
     }
     // Status 200 without a gRPC response.
     let silent = start_server(|| async { Response::new(Body::empty()) }).await;
-    assert_eq!(attempt(&*grpc_probe(&silent, ""), LONG_TIMEOUT).await.health(), Health::Down);
+    assert_eq!(run_attempt(&*grpc_probe(&silent, ""), LONG_TIMEOUT).await.health(), Health::Down);
 }
 
 #[tokio::test]
@@ -168,17 +168,25 @@ async fn non_http2_server_is_down() {
         let _ = stream.read_to_end(&mut rest).await;
     })
     .await;
-    assert_observed(&attempt(&*grpc_probe(&http1_server, ""), LONG_TIMEOUT).await, Health::Down, CauseKind::Protocol);
+    assert_observed(
+        &run_attempt(&*grpc_probe(&http1_server, ""), LONG_TIMEOUT).await,
+        Health::Down,
+        CauseKind::Protocol,
+    );
     let cutting = Server::start(|_, stream| async move { drop(stream) }).await;
-    assert_observed(&attempt(&*grpc_probe(&cutting, ""), LONG_TIMEOUT).await, Health::Down, CauseKind::ConnectionReset);
+    assert_observed(
+        &run_attempt(&*grpc_probe(&cutting, ""), LONG_TIMEOUT).await,
+        Health::Down,
+        CauseKind::ConnectionReset,
+    );
     let silent = Server::start(|_, mut stream| async move {
         let mut rest = Vec::new();
         let _ = stream.read_to_end(&mut rest).await;
     })
     .await;
-    assert_observed(&attempt(&*grpc_probe(&silent, ""), SHORT_TIMEOUT).await, Health::Down, CauseKind::Timeout);
+    assert_observed(&run_attempt(&*grpc_probe(&silent, ""), SHORT_TIMEOUT).await, Health::Down, CauseKind::Timeout);
     let closed = probe(json!({ "grpc": { "url": format!("http://{}", closed_port().await) } }));
-    assert_observed(&attempt(&*closed, LONG_TIMEOUT).await, Health::Down, CauseKind::ConnectionRefused);
+    assert_observed(&run_attempt(&*closed, LONG_TIMEOUT).await, Health::Down, CauseKind::ConnectionRefused);
 }
 
 /// The first connection responds once and then hangs, like a dead path. It must be closed and never reused.
@@ -205,11 +213,11 @@ async fn timed_out_connection_is_not_reused() {
     })
     .await;
     let probe = grpc_probe(&server, "");
-    assert_eq!(attempt(&*probe, LONG_TIMEOUT).await.health(), Health::Up);
-    assert_observed(&attempt(&*probe, SHORT_TIMEOUT).await, Health::Down, CauseKind::Timeout);
+    assert_eq!(run_attempt(&*probe, LONG_TIMEOUT).await.health(), Health::Up);
+    assert_observed(&run_attempt(&*probe, SHORT_TIMEOUT).await, Health::Down, CauseKind::Timeout);
     let closed_index = tokio::time::timeout(LONG_TIMEOUT, first_ended.recv()).await.expect("the connection was closed");
     assert_eq!((closed_index, server.connections()), (Some(0), 1));
-    let observation = attempt(&*probe, LONG_TIMEOUT).await;
+    let observation = run_attempt(&*probe, LONG_TIMEOUT).await;
     assert_eq!((observation.health(), server.connections()), (Health::Up, 2), "{observation:?}");
 }
 
@@ -240,7 +248,7 @@ async fn closed_cached_connection_is_retried() {
     .await;
     let probe = grpc_probe(&server, "");
     for connections in 1..4 {
-        let observation = attempt(&*probe, LONG_TIMEOUT).await;
+        let observation = run_attempt(&*probe, LONG_TIMEOUT).await;
         assert_eq!((observation.health(), server.connections()), (Health::Up, connections), "{observation:?}");
     }
 }
@@ -305,7 +313,7 @@ async fn sends_metadata_and_reads_its_secret_for_each_call() {
     let grpc = probe(json!({ "grpc": { "url": url, "metadata": { "Authorization": { "file": token.path() } } } }));
     for (value, health) in [("Bearer old", Health::Unknown), ("Bearer new", Health::Up)] {
         std::fs::write(token.path(), value).unwrap();
-        assert_eq!(attempt(&*grpc, LONG_TIMEOUT).await.health(), health);
+        assert_eq!(run_attempt(&*grpc, LONG_TIMEOUT).await.health(), health);
     }
     assert!(
         build_error(json!({ "grpc": { "url": url, "metadata": { "grpc-timeout": "1S" } } })).starts_with("metadata:")

@@ -6,7 +6,7 @@ use serde_json::json;
 use tokio::io::AsyncReadExt;
 use tokio_util::sync::CancellationToken;
 
-use crate::scheduler::{ProbeRunner, ProbeSpec, RunnerEvent};
+use crate::scheduler::{ProbeSpec, Scheduler, SchedulerEvent};
 use crate::sdk::probe::tests::*;
 
 fn http_probe(server: &Server, extra: serde_json::Value) -> Box<dyn AnyProbe> {
@@ -27,12 +27,12 @@ async fn expected_response_is_up_and_connection_is_reused() {
         json!({ "contains": "status", "matches": "^\\{.*\\}$", "json": { "/status": "ok", "/n/1": 2.0 }, "max_latency": "10s", "fresh_every": 5 }),
     );
     for _ in 0..5 {
-        let observation = attempt(&*probe, LONG_TIMEOUT).await;
+        let observation = run_attempt(&*probe, LONG_TIMEOUT).await;
         assert_eq!(observation.health(), Health::Up, "{observation:?}");
     }
     assert_eq!(server.connections(), 1);
     for _ in 0..5 {
-        assert_eq!(attempt(&*probe, LONG_TIMEOUT).await.health(), Health::Up);
+        assert_eq!(run_attempt(&*probe, LONG_TIMEOUT).await.health(), Health::Up);
     }
     assert_eq!(server.connections(), 2, "after five attempts the connection is a new one");
 }
@@ -52,13 +52,13 @@ async fn fresh_every_controls_connection_reuse() {
     .await;
     let fresh = http_probe(&server, json!({ "fresh_every": 1 }));
     for _ in 0..3 {
-        assert_eq!(attempt(&*fresh, LONG_TIMEOUT).await.health(), Health::Up);
+        assert_eq!(run_attempt(&*fresh, LONG_TIMEOUT).await.health(), Health::Up);
         assert!(requests.recv().await.unwrap().contains("connection: close\r\n"));
     }
     assert_eq!(server.connections(), 3);
     let reusing = http_probe(&server, json!({}));
     for _ in 0..20 {
-        assert_eq!(attempt(&*reusing, LONG_TIMEOUT).await.health(), Health::Up);
+        assert_eq!(run_attempt(&*reusing, LONG_TIMEOUT).await.health(), Health::Up);
         assert!(!requests.recv().await.unwrap().contains("connection:"));
     }
     assert_eq!(server.connections(), 5);
@@ -70,7 +70,7 @@ async fn handles_chunked_interim_and_surplus_responses() {
     let server = Server::with_response(chunked).await;
     let probe = http_probe(&server, json!({ "contains": "fine" }));
     for _ in 0..3 {
-        let observation = attempt(&*probe, LONG_TIMEOUT).await;
+        let observation = run_attempt(&*probe, LONG_TIMEOUT).await;
         assert_eq!(observation.health(), Health::Up, "{observation:?}");
     }
     assert_eq!(server.connections(), 1);
@@ -79,11 +79,15 @@ async fn handles_chunked_interim_and_surplus_responses() {
     let server = Server::with_response(twice).await;
     let probe = http_probe(&server, json!({}));
     for _ in 0..2 {
-        assert_eq!(attempt(&*probe, LONG_TIMEOUT).await.health(), Health::Up);
+        assert_eq!(run_attempt(&*probe, LONG_TIMEOUT).await.health(), Health::Up);
     }
     assert_eq!(server.connections(), 2);
     let endless = Server::with_response("HTTP/1.1 100 Continue\r\n\r\n".repeat(20_000)).await;
-    assert_observed(&attempt(&*http_probe(&endless, json!({})), LONG_TIMEOUT).await, Health::Down, CauseKind::Protocol);
+    assert_observed(
+        &run_attempt(&*http_probe(&endless, json!({})), LONG_TIMEOUT).await,
+        Health::Down,
+        CauseKind::Protocol,
+    );
 }
 
 #[tokio::test]
@@ -99,12 +103,12 @@ async fn unexpected_status_or_body_is_down() {
         ("200 OK", "{}", json!({ "json": { "/status": "ok" } }), CauseKind::HttpBody),
     ] {
         let server = Server::with_response(response(status, body)).await;
-        let observation = attempt(&*http_probe(&server, extra), LONG_TIMEOUT).await;
+        let observation = run_attempt(&*http_probe(&server, extra), LONG_TIMEOUT).await;
         assert_observed(&observation, Health::Down, kind);
         assert!(!format!("{observation:?}").contains("hunter2"));
     }
     let server = Server::with_response(response("302 Found\r\nlocation: http://127.0.0.1:1/", "")).await;
-    assert_eq!(attempt(&*http_probe(&server, json!({ "status": [302] })), LONG_TIMEOUT).await.health(), Health::Up);
+    assert_eq!(run_attempt(&*http_probe(&server, json!({ "status": [302] })), LONG_TIMEOUT).await.health(), Health::Up);
 }
 
 #[tokio::test]
@@ -115,7 +119,7 @@ async fn late_response_is_slow() {
         let _ = stream.write_all(&response("200 OK", "ok")).await;
     })
     .await;
-    let observation = attempt(&*http_probe(&server, json!({ "max_latency": "50ms" })), LONG_TIMEOUT).await;
+    let observation = run_attempt(&*http_probe(&server, json!({ "max_latency": "50ms" })), LONG_TIMEOUT).await;
     assert_observed(&observation, Health::Down, CauseKind::Slow);
 }
 
@@ -145,7 +149,7 @@ async fn timeout_covers_headers_and_body() {
     .await;
     for server in [silent, trickle, slow_headers] {
         let started = std::time::Instant::now();
-        let observation = attempt(&*http_probe(&server, json!({})), SHORT_TIMEOUT).await;
+        let observation = run_attempt(&*http_probe(&server, json!({})), SHORT_TIMEOUT).await;
         assert_observed(&observation, Health::Down, CauseKind::Timeout);
         assert!(started.elapsed() < LONG_TIMEOUT / 2);
     }
@@ -159,7 +163,11 @@ async fn endless_headers_and_bodies_are_bounded() {
         while stream.write_all(b"x-more: 0123456789012345678901234567890123456789\r\n").await.is_ok() {}
     })
     .await;
-    assert_observed(&attempt(&*http_probe(&headers, json!({})), LONG_TIMEOUT).await, Health::Down, CauseKind::Protocol);
+    assert_observed(
+        &run_attempt(&*http_probe(&headers, json!({})), LONG_TIMEOUT).await,
+        Health::Down,
+        CauseKind::Protocol,
+    );
 
     let body = Server::start(|_, mut stream| async move {
         read_request(&mut stream).await;
@@ -167,8 +175,11 @@ async fn endless_headers_and_bodies_are_bounded() {
         while stream.write_all(&[b'x'; 4096]).await.is_ok() {}
     })
     .await;
-    assert_eq!(attempt(&*http_probe(&body, json!({ "contains": "first" })), LONG_TIMEOUT).await.health(), Health::Up);
-    let observation = attempt(&*http_probe(&body, json!({ "contains": "last" })), LONG_TIMEOUT).await;
+    assert_eq!(
+        run_attempt(&*http_probe(&body, json!({ "contains": "first" })), LONG_TIMEOUT).await.health(),
+        Health::Up
+    );
+    let observation = run_attempt(&*http_probe(&body, json!({ "contains": "last" })), LONG_TIMEOUT).await;
     assert_observed(&observation, Health::Unknown, CauseKind::HttpBody);
     assert!(observation.cause().unwrap().detail.contains("1 MiB"), "{observation:?}");
 }
@@ -180,7 +191,7 @@ async fn reset_is_retried_only_on_reused_connection() {
     })
     .await;
     assert_observed(
-        &attempt(&*http_probe(&closing, json!({})), LONG_TIMEOUT).await,
+        &run_attempt(&*http_probe(&closing, json!({})), LONG_TIMEOUT).await,
         Health::Down,
         CauseKind::ConnectionReset,
     );
@@ -194,7 +205,7 @@ async fn reset_is_retried_only_on_reused_connection() {
     .await;
     let probe = http_probe(&restarting, json!({}));
     for _ in 0..3 {
-        let observation = attempt(&*probe, LONG_TIMEOUT).await;
+        let observation = run_attempt(&*probe, LONG_TIMEOUT).await;
         assert_eq!(observation.health(), Health::Up, "{observation:?}");
     }
 }
@@ -217,9 +228,9 @@ async fn unsafe_method_never_reuses_connection() {
     })
     .await;
     let post = http_probe(&stale, json!({ "method": "POST" }));
-    attempt(&*post, LONG_TIMEOUT).await;
+    run_attempt(&*post, LONG_TIMEOUT).await;
     // The second request is dropped and is not retried.
-    assert_observed(&attempt(&*post, LONG_TIMEOUT).await, Health::Down, CauseKind::ConnectionReset);
+    assert_observed(&run_attempt(&*post, LONG_TIMEOUT).await, Health::Down, CauseKind::ConnectionReset);
     assert_eq!((requests.load(Ordering::SeqCst), stale.connections()), (2, 2));
 }
 
@@ -231,7 +242,7 @@ async fn count_attempts(server: &Server) -> u64 {
 /// Like `count_attempts`, after `requested` explicit attempts in sequence.
 async fn count_attempts_with(server: &Server, extra: serde_json::Value, requested: u32) -> u64 {
     let (sender, mut events) = tokio::sync::mpsc::channel(64);
-    let (runner, handle) = ProbeRunner::new(sender, CancellationToken::new());
+    let (runner, handle) = Scheduler::new(sender, CancellationToken::new());
     let hour = Duration::from_secs(3600);
     let mut http = json!({ "url": format!("http://{}/", server.address) });
     http.as_object_mut().unwrap().extend(extra.as_object().unwrap().clone());
@@ -244,7 +255,7 @@ async fn count_attempts_with(server: &Server, extra: serde_json::Value, requeste
     let _task = AbortOnDropHandle::new(tokio::spawn(runner.run()));
     for _ in 0..requested {
         handle.probe_now(&"web".into());
-        while let RunnerEvent::Stalled { .. } =
+        while let SchedulerEvent::Stalled { .. } =
             tokio::time::timeout(LONG_TIMEOUT, events.recv()).await.expect("no report came").expect("the runner ended")
         {
         }
@@ -276,11 +287,11 @@ async fn every_address_uses_fresh_connections() {
     let every = |url: String| probe(json!({ "http": { "url": url, "every_address": true } }));
     let good = every(format!("http://{}/", server.address));
     for _ in 0..2 {
-        assert_eq!(attempt(&*good, LONG_TIMEOUT).await.health(), Health::Up);
+        assert_eq!(run_attempt(&*good, LONG_TIMEOUT).await.health(), Health::Up);
     }
     assert_eq!(server.connections(), 2, "over a connection of its own");
     let refused = every(format!("http://{}/", closed_port().await));
-    assert_observed(&attempt(&*refused, LONG_TIMEOUT).await, Health::Down, CauseKind::ConnectionRefused);
+    assert_observed(&run_attempt(&*refused, LONG_TIMEOUT).await, Health::Down, CauseKind::ConnectionRefused);
 }
 
 /// A used-up connection stays idle until the next attempt, only to detect a close.
@@ -311,23 +322,28 @@ async fn rejected_credentials_are_unknown() {
             json!({ "headers": { "authorization": "Bearer x" } }),
             json!({ "url": format!("http://me:hunter2@{}/", server.address) }),
         ] {
-            let observation = attempt(&*http_probe(&server, extra), LONG_TIMEOUT).await;
+            let observation = run_attempt(&*http_probe(&server, extra), LONG_TIMEOUT).await;
             assert_observed(&observation, Health::Unknown, CauseKind::AuthenticationFailed);
         }
         // Without credentials the status means Down, unless it is an expected one.
-        let observation = attempt(&*http_probe(&server, json!({ "headers": { "x-plain": "x" } })), LONG_TIMEOUT).await;
+        let observation =
+            run_attempt(&*http_probe(&server, json!({ "headers": { "x-plain": "x" } })), LONG_TIMEOUT).await;
         assert_observed(&observation, Health::Down, CauseKind::HttpStatus);
         let expected = json!({ "headers": { "authorization": "Bearer x" }, "status": [401, 407] });
-        assert_eq!(attempt(&*http_probe(&server, expected), LONG_TIMEOUT).await.health(), Health::Up);
+        assert_eq!(run_attempt(&*http_probe(&server, expected), LONG_TIMEOUT).await.health(), Health::Up);
     }
 }
 
 #[tokio::test]
 async fn non_http_and_refused_connections_are_classified() {
     let garbage = Server::with_response("SSH-2.0-OpenSSH_9.2\r\n").await;
-    assert_observed(&attempt(&*http_probe(&garbage, json!({})), LONG_TIMEOUT).await, Health::Down, CauseKind::Protocol);
+    assert_observed(
+        &run_attempt(&*http_probe(&garbage, json!({})), LONG_TIMEOUT).await,
+        Health::Down,
+        CauseKind::Protocol,
+    );
     let url = format!("http://u:hunter2@{}/hunter2", closed_port().await);
-    let observation = attempt(&*probe(json!({ "http": { "url": url } })), LONG_TIMEOUT).await;
+    let observation = run_attempt(&*probe(json!({ "http": { "url": url } })), LONG_TIMEOUT).await;
     assert_observed(&observation, Health::Down, CauseKind::ConnectionRefused);
     assert!(!format!("{observation:?}").contains("hunter2"));
 }
@@ -350,16 +366,16 @@ async fn sends_credentials_and_rereads_secrets() {
     std::fs::write(&file, "canary-first\n").unwrap();
     let url = format!("http://me:p%40ss@{}/", server.address);
     let probe = probe(json!({ "http": { "url": url, "method": "HEAD", "headers": { "x-token": { "file": file } } } }));
-    assert_eq!(attempt(&*probe, LONG_TIMEOUT).await.health(), Health::Up);
+    assert_eq!(run_attempt(&*probe, LONG_TIMEOUT).await.health(), Health::Up);
     let request = requests.recv().await.unwrap();
     assert!(request.starts_with("HEAD / HTTP/1.1\r\n"), "{request}");
     assert!(request.contains("x-token: canary-first\r\n"), "{request}");
     assert!(request.contains("authorization: Basic bWU6cEBzcw==\r\n"), "{request}");
     std::fs::write(&file, "canary-second").unwrap();
-    assert_eq!(attempt(&*probe, LONG_TIMEOUT).await.health(), Health::Up);
+    assert_eq!(run_attempt(&*probe, LONG_TIMEOUT).await.health(), Health::Up);
     assert!(requests.recv().await.unwrap().contains("x-token: canary-second\r\n"));
     std::fs::remove_file(&file).unwrap();
-    assert_observed(&attempt(&*probe, LONG_TIMEOUT).await, Health::Unknown, CauseKind::LocalCredentials);
+    assert_observed(&run_attempt(&*probe, LONG_TIMEOUT).await, Health::Unknown, CauseKind::LocalCredentials);
 }
 
 /// Starts a TLS server with a self-signed certificate for `name`, and returns that certificate's file.
@@ -394,15 +410,15 @@ async fn certificate_is_verified_against_ca_file() {
     let (server, ca) = tls_server("127.0.0.1").await;
     let url = format!("https://{}/", server.address);
     let good = probe(json!({ "http": { "url": url, "ca_file": ca.path() } }));
-    let observation = attempt(&*good, LONG_TIMEOUT).await;
+    let observation = run_attempt(&*good, LONG_TIMEOUT).await;
     assert_eq!(observation.health(), Health::Up, "{observation:?}");
     // An untrusted CA, a wrong name, and a server without TLS.
     let (foreign, other) = tls_server("other.example").await;
     let untrusted = probe(json!({ "http": { "url": url, "ca_file": other.path() } }));
-    assert_observed(&attempt(&*untrusted, LONG_TIMEOUT).await, Health::Down, CauseKind::Tls);
+    assert_observed(&run_attempt(&*untrusted, LONG_TIMEOUT).await, Health::Down, CauseKind::Tls);
     let url = format!("https://{}/", foreign.address);
     let misnamed = probe(json!({ "http": { "url": url, "ca_file": other.path() } }));
-    assert_observed(&attempt(&*misnamed, LONG_TIMEOUT).await, Health::Down, CauseKind::Tls);
+    assert_observed(&run_attempt(&*misnamed, LONG_TIMEOUT).await, Health::Down, CauseKind::Tls);
     let plain = Server::start(|_, mut stream| async move {
         let _ = stream.write_all(&response("400 Bad Request", "")).await;
         let mut rest = Vec::new();
@@ -411,7 +427,7 @@ async fn certificate_is_verified_against_ca_file() {
     .await;
     let url = format!("https://{}/", plain.address);
     let plain = probe(json!({ "http": { "url": url, "ca_file": ca.path() } }));
-    assert_observed(&attempt(&*plain, LONG_TIMEOUT).await, Health::Down, CauseKind::Tls);
+    assert_observed(&run_attempt(&*plain, LONG_TIMEOUT).await, Health::Down, CauseKind::Tls);
 }
 
 /// Ten thousand probes each hold an `Http`, and during an outage also an attempt.
@@ -419,7 +435,7 @@ async fn certificate_is_verified_against_ca_file() {
 fn plain_probe_and_its_attempt_are_small() {
     let config = serde_json::from_value(json!({ "url": "http://127.0.0.1/" })).unwrap();
     let http = super::Http::new(&config, &context()).unwrap();
-    let sizes = (size_of_val(&http), size_of_val(&crate::sdk::traits::Probe::attempt(&http)));
+    let sizes = (size_of_val(&http), size_of_val(&crate::sdk::traits::Prober::attempt(&http)));
     assert!(sizes.0 <= 224 && sizes.1 <= 1024, "{sizes:?}");
 }
 

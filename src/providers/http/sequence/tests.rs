@@ -91,7 +91,7 @@ async fn captured_values_and_cookies_reach_next_step() {
     let file = password_file("canary pass&word");
     let probe = sequence(steps(&server, file.path(), json!({})));
     for _ in 0..2 {
-        let observation = attempt(&*probe, LONG_TIMEOUT).await;
+        let observation = run_attempt(&*probe, LONG_TIMEOUT).await;
         assert_eq!((observation.health(), observation.cause()), (Health::Up, None), "{observation:?}");
         let login = requests.recv().await.unwrap();
         assert!(login.contains("content-type: application/x-www-form-urlencoded\r\n"), "{login}");
@@ -102,7 +102,7 @@ async fn captured_values_and_cookies_reach_next_step() {
     let other = json!({
         "send": { "json": { "who": { "taken": "id" }, "list": [1, { "join": ["n", { "taken": "number" }] }], "env": 1, "x": null } },
     });
-    assert_eq!(attempt(&*sequence(steps(&server, file.path(), other)), LONG_TIMEOUT).await.health(), Health::Up);
+    assert_eq!(run_attempt(&*sequence(steps(&server, file.path(), other)), LONG_TIMEOUT).await.health(), Health::Up);
     requests.recv().await.unwrap();
     let second = requests.recv().await.unwrap();
     assert!(second.starts_with("POST /orders") && second.contains("content-type: application/json\r\n"), "{second}");
@@ -125,7 +125,7 @@ async fn error_names_step_and_redacts_captured_values() {
             "step 2 of 2: ",
         ),
     ] {
-        let observation = attempt(&*sequence(steps(&server, file.path(), second)), LONG_TIMEOUT).await;
+        let observation = run_attempt(&*sequence(steps(&server, file.path(), second)), LONG_TIMEOUT).await;
         assert_observed(&observation, Health::Down, kind);
         assert!(observation.cause().unwrap().detail.starts_with(expected), "{observation:?}");
         assert!(!format!("{observation:?}").contains("canary"), "{observation:?}");
@@ -137,7 +137,7 @@ async fn error_names_step_and_redacts_captured_values() {
         "take": { "token": "/access_token" },
         "json": { "/access_token": "another" },
     }]);
-    let observation = attempt(&*sequence(step), LONG_TIMEOUT).await;
+    let observation = run_attempt(&*sequence(step), LONG_TIMEOUT).await;
     assert_observed(&observation, Health::Down, CauseKind::HttpBody);
     assert!(!format!("{observation:?}").contains("canary"), "{observation:?}");
 }
@@ -147,7 +147,7 @@ async fn rejected_login_is_unknown() {
     let file = password_file("canary wrong");
     for status in ["400 Bad Request", "401 Unauthorized", "403 Forbidden", "422 Unprocessable Content"] {
         let (server, _requests) = start_site(move |_| response(status, "canary")).await;
-        let observation = attempt(&*sequence(steps(&server, file.path(), json!({}))), LONG_TIMEOUT).await;
+        let observation = run_attempt(&*sequence(steps(&server, file.path(), json!({}))), LONG_TIMEOUT).await;
         assert_observed(&observation, Health::Unknown, CauseKind::AuthenticationFailed);
         assert!(observation.cause().unwrap().detail.starts_with("step 1 of 2: "), "{observation:?}");
     }
@@ -157,11 +157,15 @@ async fn rejected_login_is_unknown() {
         ("429 Too Many Requests", Health::Unknown, CauseKind::LocalThrottled),
     ] {
         let (server, _requests) = start_site(move |_| response(status, "")).await;
-        assert_observed(&attempt(&*sequence(steps(&server, file.path(), json!({}))), LONG_TIMEOUT).await, health, kind);
+        assert_observed(
+            &run_attempt(&*sequence(steps(&server, file.path(), json!({}))), LONG_TIMEOUT).await,
+            health,
+            kind,
+        );
     }
     let missing = std::path::Path::new("/nonexistent/password");
     let (server, _requests) = start_site(shop).await;
-    let observation = attempt(&*sequence(steps(&server, missing, json!({}))), LONG_TIMEOUT).await;
+    let observation = run_attempt(&*sequence(steps(&server, missing, json!({}))), LONG_TIMEOUT).await;
     assert_observed(&observation, Health::Unknown, CauseKind::LocalCredentials);
     assert_eq!(server.connections(), 0);
 }
@@ -175,11 +179,11 @@ async fn timeout_covers_all_steps_and_names_current_one() {
     })
     .await;
     let url = json!({ "url": format!("http://{}/", slow.address) });
-    let observation = attempt(&*sequence(json!([url, url, url, url])), SHORT_TIMEOUT * 5).await;
+    let observation = run_attempt(&*sequence(json!([url, url, url, url])), SHORT_TIMEOUT * 5).await;
     assert_observed(&observation, Health::Down, CauseKind::Timeout);
     assert!(observation.cause().unwrap().detail.starts_with("step 2 of 4: no complete answer"), "{observation:?}");
     let late = probe(json!({ "http_sequence": { "steps": [url, url], "max_latency": "150ms" } }));
-    assert_observed(&attempt(&*late, LONG_TIMEOUT).await, Health::Down, CauseKind::Slow);
+    assert_observed(&run_attempt(&*late, LONG_TIMEOUT).await, Health::Down, CauseKind::Slow);
 }
 
 #[tokio::test]
@@ -193,7 +197,7 @@ async fn invalid_or_oversized_value_is_not_captured() {
     ] {
         let (server, _requests) = start_site(move |_| response("200 OK", &body)).await;
         let step = json!([{ "url": format!("http://{}/", server.address), "take": { "v": "/v" } }]);
-        let observation = attempt(&*sequence(step), LONG_TIMEOUT).await;
+        let observation = run_attempt(&*sequence(step), LONG_TIMEOUT).await;
         assert_observed(&observation, Health::Down, CauseKind::HttpBody);
         assert!(observation.cause().unwrap().detail.contains(expected), "{observation:?}");
     }
@@ -201,7 +205,7 @@ async fn invalid_or_oversized_value_is_not_captured() {
     let (server, mut requests) = start_site(|_| response("200 OK", r#"{"v":"a\r\nx: y"}"#)).await;
     let url = format!("http://{}/", server.address);
     let two = json!([{ "url": url, "take": { "v": "/v" } }, { "url": url, "headers": { "x-v": { "taken": "v" } } }]);
-    let observation = attempt(&*sequence(two), LONG_TIMEOUT).await;
+    let observation = run_attempt(&*sequence(two), LONG_TIMEOUT).await;
     assert_eq!(observation.health(), Health::Down, "{observation:?}");
     requests.recv().await.unwrap();
     assert!(requests.try_recv().is_err(), "the second request was sent");

@@ -13,7 +13,7 @@ async fn host_is_resolved_like_in_other_probes() {
         ("failing.example", Health::Unknown, CauseKind::LocalResolver),
     ] {
         let config: ProbeKind = serde_json::from_value(json!({ "icmp": { "host": host } })).unwrap();
-        assert_observed(&attempt(&*config.build(&context).unwrap(), LONG_TIMEOUT).await, health, kind);
+        assert_observed(&run_attempt(&*config.build(&context).unwrap(), LONG_TIMEOUT).await, health, kind);
     }
     assert!(build_error(json!({ "icmp": { "host": "a b" } })).starts_with("host:"));
 }

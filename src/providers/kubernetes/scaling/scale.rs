@@ -20,7 +20,6 @@ use crate::kubernetes::gitops::reconciler::check_revert;
 use crate::kubernetes::{KubernetesScale, pods};
 use crate::sdk::action::autoscaler::WithAutoscalerLimits;
 use crate::sdk::action::autoscaler::release::{ReleaseMinimum, ScaleToMinimum};
-use crate::sdk::action::blocker::call_start;
 use crate::sdk::action::capacity_mirror::Scaling;
 use crate::sdk::action::count::Like;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
@@ -40,7 +39,7 @@ const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(3);
 pub struct Scale {
     target: ScaleTarget,
     clients: Arc<Clients>,
-    started: Instant,
+    built_at: Instant,
 }
 
 /// The replicas of a workload.
@@ -66,7 +65,7 @@ impl WorkloadState {
 impl Scale {
     /// Creates the action.
     pub(crate) fn with_target(target: ScaleTarget, clients: &Arc<Clients>) -> Self {
-        Self { target, clients: Arc::clone(clients), started: call_start() }
+        Self { target, clients: Arc::clone(clients), built_at: Instant::now() }
     }
 
     /// Reads the workload, and fails if it was written under a higher epoch than this run's.
@@ -156,7 +155,9 @@ impl Scale {
         if !diagnose {
             return pods::replica_failure(&state.object);
         }
-        match pods::diagnose(&self.target.cluster, &state.object, call_deadline(context, DIAGNOSIS_TIMEOUT)).await {
+        match pods::diagnose(context, &self.target.cluster, &state.object, call_deadline(context, DIAGNOSIS_TIMEOUT))
+            .await
+        {
             Ok(cause) => {
                 if let Some((key, cause)) = Self::cause_key(context).zip(cause.as_ref()) {
                     self.clients.remember_change(&key, cause);
@@ -267,7 +268,8 @@ impl TryAction for Scale {
         let images: Vec<&str> = images.filter_map(|container| container["image"].as_str()).collect();
         let mut shortfall = None;
         if state.ready < state.desired {
-            let cause = pods::diagnose(&self.target.cluster, &state.object, deadline).await.ok().flatten();
+            let cause =
+                pods::diagnose(&context.context, &self.target.cluster, &state.object, deadline).await.ok().flatten();
             let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
             shortfall = Some(format!("only {} of its {} replicas are ready now{cause}", state.ready, state.desired));
         }
@@ -312,7 +314,8 @@ impl TryAction for Scale {
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        let diagnose = self.started.elapsed() >= DIAGNOSE_AFTER || context.remaining() <= DIAGNOSE_WITHIN;
+        let started = context.call_start().unwrap_or(self.built_at);
+        let diagnose = started.elapsed() >= DIAGNOSE_AFTER || context.remaining() <= DIAGNOSE_WITHIN;
         let verified = match self.fetch(context, call_deadline(context, READ_TIMEOUT)).await {
             Ok(state) => self.check_progress(context, &state, diagnose).await.unwrap_or_else(Failure::into_verified),
             Err(ActionError::NotSent(failure)) => {

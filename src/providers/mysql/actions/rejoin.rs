@@ -20,7 +20,6 @@ use crate::mysql::server::reused_gtids::{self, Reuse};
 use crate::mysql::server::state::{SEMI_SYNC_REPLICA, SEMI_SYNC_SOURCE, State};
 use crate::mysql::server::{binary_log, read_only, relay_log};
 use crate::mysql::settings::{MysqlFollow, MysqlRejoin};
-use crate::sdk::action::blocker::stalled;
 use crate::sdk::action::progress;
 use crate::sdk::action::stranded::StrandedWrites;
 use crate::sdk::clients::Clients;
@@ -207,9 +206,11 @@ impl Rejoin {
                 Some(problem) if streamed_at.elapsed() > CONNECT_PATIENCE => {
                     return Err(Failure::retryable(problem).into());
                 }
-                Some(_) => {
-                    progress::report_stalled(&format!("it cannot reach {}", channel.source()), "starting replication")
-                }
+                Some(_) => progress::report_stalled(
+                    context,
+                    &format!("it cannot reach {}", channel.source()),
+                    "starting replication",
+                ),
             }
         }
     }
@@ -336,7 +337,7 @@ impl TryAction for Rejoin {
             Some(Some(_)) if self.is_reconnecting(&pair) => {
                 let reason =
                     "it cannot reach its source; if the address is wrong, run STOP REPLICA, and it is set anew";
-                return Ok(stalled(reason, &evidence));
+                return Ok(context.stalled(reason, &evidence));
             }
             Some(Some(problem)) => return Ok(Verified::Lost { reason: problem }),
             Some(None) if self.is_following(&pair) => {}

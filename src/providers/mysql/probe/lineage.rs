@@ -6,7 +6,7 @@ use super::divergence::Divergence;
 use super::primaries::Server;
 use crate::mysql::client::{Flavor, Session};
 use crate::mysql::server::state::State;
-use kernel::model::{Facts, Role, Symptom};
+use kernel::model::{ProbeFacts, Role, Symptom};
 
 /// The lineage of one probed server.
 #[derive(Default)]
@@ -31,7 +31,7 @@ pub(super) struct Link {
 
 impl Lineage {
     /// Records a state, and corrects the facts of a replica that is no copy of its source.
-    pub(super) fn record(&mut self, session: &Session, state: &State, facts: &mut Facts) {
+    pub(super) fn record(&mut self, session: &Session, state: &State, facts: &mut ProbeFacts) {
         let server = Server::new(session, state);
         *self = match (state.role(), state.channel()) {
             (Role::Primary, _) => {
@@ -52,7 +52,7 @@ impl Lineage {
 }
 
 impl Link {
-    fn record(&mut self, replica: Arc<Server>, state: &State, facts: &mut Facts) {
+    fn record(&mut self, replica: Arc<Server>, state: &State, facts: &mut ProbeFacts) {
         let source = Server::source_of(state);
         if let Some(lost) = self.lost_by_replacement(state, source.as_deref()) {
             // It is ahead of its source, and what it receives does not continue its data.

@@ -20,7 +20,6 @@ use crate::patroni::settings::PatroniRejoin;
 use crate::postgres::client::Session;
 use crate::postgres::replication::comparison::ServerPair;
 use crate::postgres::reprotect::catch_up::replication_problem;
-use crate::sdk::action::blocker::stalled;
 use crate::sdk::action::parameters::display_url;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
@@ -471,9 +470,8 @@ impl TryAction for Rejoin {
             (Next::Change(change), _) => Verified::Lost { reason: format!("next: {}", change.describe()) },
             (Next::Wait(evidence), _) => Verified::NotYet { evidence },
             // Patroni refuses to reinitialize a leader.
-            (Next::Stalled(reason), _) => {
-                stalled(&reason, &format!("if its log says that pg_rewind failed or WAL was removed, {REBUILD}"))
-            }
+            (Next::Stalled(reason), _) => context
+                .stalled(&reason, &format!("if its log says that pg_rewind failed or WAL was removed, {REBUILD}")),
             (Next::Done, None) => Verified::yes(STREAMING),
             (Next::Done, Some(RejoinRecord { stranded, .. })) => Verified::Yes {
                 evidence: format!("{STREAMING}; {stranded}"),

@@ -15,10 +15,10 @@ use super::client::{AgentAddress, CallError, call};
 use super::protocol::Operation;
 use crate::sdk::clients::Clients;
 use crate::sdk::prober::classify::ProbeError;
-use crate::sdk::prober::with_facts;
+use crate::sdk::prober::observation_with_facts;
 use crate::sdk::sync::lock;
-use crate::sdk::traits::Probe;
-use kernel::model::{CauseKind, Facts, Observation};
+use crate::sdk::traits::Prober;
+use kernel::model::{CauseKind, ProbeFacts, ProbeObservation};
 
 /// Other services take the answer to a heartbeat that was sent less than this long ago.
 const SHARED_FOR: Duration = Duration::from_millis(500);
@@ -37,9 +37,9 @@ struct Group {
 
 #[derive(Clone)]
 enum Answer {
-    Accepted(Observation),
-    Rejected(Observation),
-    Missing(Observation),
+    Accepted(ProbeObservation),
+    Rejected(ProbeObservation),
+    Missing(ProbeObservation),
 }
 
 /// A heartbeat that is under way or has its answer.
@@ -62,7 +62,7 @@ enum Standing {
         at: Instant,
         is_alert_only: bool,
     },
-    Rejected(Observation),
+    Rejected(ProbeObservation),
 }
 
 #[derive(Default)]
@@ -113,11 +113,8 @@ impl Heartbeat {
         let answer = async move {
             let error = match call(&clients, &agent, Operation::Heartbeat, deadline).await {
                 Ok(reply) => {
-                    let mut facts = Facts::default();
-                    if let Some(epoch) = reply.epoch {
-                        facts.set_epoch(epoch);
-                    }
-                    return Answer::Accepted(with_facts(Ok(()), facts, at.elapsed()));
+                    let facts = ProbeFacts { epoch: reply.epoch, ..ProbeFacts::default() };
+                    return Answer::Accepted(observation_with_facts(Ok(()), facts, at.elapsed()));
                 }
                 Err(CallError::Rejected(reason)) => {
                     return Answer::Rejected(ProbeError::local(CauseKind::LocalSettings, reason.to_string()).into());
@@ -132,8 +129,8 @@ impl Heartbeat {
     }
 }
 
-impl Probe for Heartbeat {
-    async fn attempt(&self) -> Observation {
+impl Prober for Heartbeat {
+    async fn attempt(&self) -> ProbeObservation {
         let is_alert_only = self.clients.is_alert_only(&self.agent.service);
         let (Sent { at, answer }, is_own) = self.share_or_send(is_alert_only);
         let answer = answer.await;
@@ -151,7 +148,7 @@ impl Probe for Heartbeat {
             (_, Standing::Rejected(rejection)) => rejection.clone(),
             (Answer::Accepted(success), _) => success,
             // The agent is up. What it has rejected is another service.
-            (Answer::Rejected(_), _) => with_facts(Ok(()), Facts::default(), at.elapsed()),
+            (Answer::Rejected(_), _) => observation_with_facts(Ok(()), ProbeFacts::default(), at.elapsed()),
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::postgres::replication::facts::{ROLE_QUERY, parse_role, primary, stand
 use crate::postgres::replication::wal_senders::WalSenderCache;
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::sync::lock;
-use kernel::model::{CauseKind, Facts, Role, Symptom};
+use kernel::model::{CauseKind, ProbeFacts, Role, Symptom};
 
 /// Two queries find any role. The others are for a server that changes meanwhile.
 const MAX_QUERIES: usize = 4;
@@ -37,7 +37,7 @@ impl ReplicationReader {
         Self { expected, senders: WalSenderCache::default(), name: Mutex::default() }
     }
 
-    pub(super) async fn read(&self, client: &Client) -> Result<Facts, ProbeError> {
+    pub(super) async fn read(&self, client: &Client) -> Result<ProbeFacts, ProbeError> {
         let mut expected = *lock(&self.expected);
         for _ in 0..MAX_QUERIES {
             let query = match expected {
@@ -71,7 +71,7 @@ impl ReplicationReader {
         Err(ProbeError::local(CauseKind::LocalSettings, problem))
     }
 
-    async fn complete_standby(&self, client: &Client, row: &SimpleQueryRow) -> Result<Facts, ProbeError> {
+    async fn complete_standby(&self, client: &Client, row: &SimpleQueryRow) -> Result<ProbeFacts, ProbeError> {
         let name = match column(row, "status").and(column(row, "receiver")) {
             Some(receiver) => self.name_of(client, receiver).await?,
             None => None,
@@ -106,7 +106,7 @@ fn lacks_positions(error: &tokio_postgres::Error) -> bool {
     error.code().is_some_and(|code| codes.contains(code))
 }
 
-async fn read_aurora(client: &Client) -> Result<Facts, ProbeError> {
+async fn read_aurora(client: &Client) -> Result<ProbeFacts, ProbeError> {
     let row = first_row(client, ROLE_QUERY).await.map_err(|error| classify_error(&error, Phase::Query))?;
     let mut facts = parse_role(row.as_ref().and_then(|row| row.get(0)))?;
     if facts.role == Some(Role::Replica) {

@@ -32,7 +32,7 @@ async fn rejected_login_is_down_unless_client_specific() {
     ] {
         let server = refusing_postgres(code).await;
         let url = format!("postgres://u:hunter2@{}/d?sslmode=disable", server.address);
-        let observation = attempt(&*probe(json!({ "postgres": { "url": url } })), LONG_TIMEOUT).await;
+        let observation = run_attempt(&*probe(json!({ "postgres": { "url": url } })), LONG_TIMEOUT).await;
         assert_observed(&observation, health, kind);
         assert!(observation.cause().unwrap().detail.contains(code), "{observation:?}");
     }

@@ -5,7 +5,7 @@ use std::time::Instant;
 use crate::postgres::client::Session;
 use crate::postgres::quote::quote_literal;
 use crate::sdk::clients::{Failure, FailureKind};
-use kernel::model::{Facts, Role, Symptom};
+use kernel::model::{ProbeFacts, Role, Symptom};
 
 /// The content of the agent's `standby.signal`. That of a real standby is empty.
 pub(crate) const GUARD_TEXT: &str =
@@ -69,8 +69,8 @@ impl HeldPrimary {
     }
 
     /// Restates the facts that the server has reported as a standby.
-    pub(crate) fn facts(self, as_standby: Facts) -> Facts {
-        let mut facts = Facts {
+    pub(crate) fn facts(self, as_standby: ProbeFacts) -> ProbeFacts {
+        let mut facts = ProbeFacts {
             role: Some(Role::Primary),
             read_only: Some(true),
             streaming: Some(self.has_standby),
@@ -79,7 +79,7 @@ impl HeldPrimary {
             transaction: as_standby.transaction,
             last_commit: as_standby.last_commit,
             limits: as_standby.limits,
-            ..Facts::default()
+            ..ProbeFacts::default()
         };
         if !self.is_fenced {
             facts.set(Symptom::Held);

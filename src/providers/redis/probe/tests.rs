@@ -35,7 +35,7 @@ async fn error_reply_is_down_unless_client_specific() {
         })
         .await;
         let url = format!("redis://{}/", server.address);
-        let observation = attempt(&*probe(json!({ "redis": { "url": url } })), LONG_TIMEOUT).await;
+        let observation = run_attempt(&*probe(json!({ "redis": { "url": url } })), LONG_TIMEOUT).await;
         assert_observed(&observation, health, kind);
     }
 }

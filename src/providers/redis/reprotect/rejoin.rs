@@ -22,7 +22,6 @@ use crate::redis::client::{connect, execute, query};
 use crate::redis::readiness::Check;
 use crate::redis::replication::{Role, fetch_role, info_field};
 use crate::redis::{epoch, permissions, write_block};
-use crate::sdk::action::blocker::stalled;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, run_blocking};
 use crate::sdk::action::stranded::StrandedWrites;
 use crate::sdk::clients::{Clients, Failure, FailureKind};
@@ -358,14 +357,14 @@ async fn detach(context: &ActionContext, server: &mut MultiplexedConnection, dea
 }
 
 /// Describes from `INFO` how far a replica is whose link is not up.
-fn sync_progress(info: &str) -> Verified {
+fn sync_progress(context: &ActionContext, info: &str) -> Verified {
     let number = |name| info_field(info, name).and_then(|text| text.parse::<u64>().ok()).unwrap_or_default();
     if number("loading") == 1 || number("async_loading") == 1 {
         Verified::NotYet { evidence: format!("loading the copy: {} bytes", number("loading_loaded_bytes")) }
     } else if number("master_sync_in_progress") == 1 {
         Verified::NotYet { evidence: format!("copying the master: {} bytes", number("master_sync_read_bytes")) }
     } else {
-        stalled("its link to the master is down", "the master's password is `masterauth` here")
+        context.stalled("its link to the master is down", "the master's password is `masterauth` here")
     }
 }
 
@@ -432,7 +431,7 @@ impl TryAction for Rejoin {
         }
         if !matches!(role, Role::Replica { link, .. } if link == "connected") {
             let info: String = query(&mut server, &cmd("INFO"), deadline).await?;
-            return Ok(sync_progress(&info));
+            return Ok(sync_progress(context, &info));
         }
         match self.suspension(deadline).await? {
             Suspension::NothingToRestore => {}

@@ -15,9 +15,9 @@ use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::stage::StageTracker;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
 use crate::sdk::sync::lock;
-use crate::sdk::traits::{AnyProbe, Probe};
+use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, Facts, HumanDuration, Observation, Role, Symptom};
+use kernel::model::{CauseKind, HumanDuration, ProbeFacts, ProbeObservation, Role, Symptom};
 
 /// See [`SentinelProbe`].
 struct Servers {
@@ -34,18 +34,18 @@ struct LastMaster {
     history: Option<String>,
 }
 
-fn facts_if_up(observation: &Observation) -> Option<&Facts> {
+fn facts_if_up(observation: &ProbeObservation) -> Option<&ProbeFacts> {
     match observation {
-        Observation::Up { facts, .. } => facts.as_deref(),
+        ProbeObservation::Up { facts, .. } => facts.as_deref(),
         _ => None,
     }
 }
 
 /// Returns the index of the observation that stands for the region.
-fn select(observations: &[Observation], last_master: &mut Option<LastMaster>) -> usize {
+fn select(observations: &[ProbeObservation], last_master: &mut Option<LastMaster>) -> usize {
     let up =
         observations.iter().enumerate().filter_map(|(index, observation)| Some((index, facts_if_up(observation)?)));
-    let is_master = |facts: &Facts| facts.role == Some(Role::Primary);
+    let is_master = |facts: &ProbeFacts| facts.role == Some(Role::Primary);
     let best =
         up.max_by_key(|(_, facts)| (is_master(facts), is_master(facts) || facts.streaming == Some(true), facts.offset));
     if let Some((index, facts)) = best.filter(|(_, facts)| is_master(facts)) {
@@ -60,20 +60,20 @@ fn select(observations: &[Observation], last_master: &mut Option<LastMaster>) ->
         return last.index;
     }
     *last_master = None;
-    let unknown = observations.iter().position(|observation| matches!(observation, Observation::Unknown { .. }));
+    let unknown = observations.iter().position(|observation| matches!(observation, ProbeObservation::Unknown { .. }));
     best.map(|(index, _)| index).or(unknown).unwrap_or_default()
 }
 
-async fn attempt_within(server: &Redis, timeout: Duration) -> Observation {
+async fn attempt_within(server: &Redis, timeout: Duration) -> ProbeObservation {
     let stage = StageTracker::default();
-    let observation = tokio::time::timeout(timeout, stage.scope(Probe::attempt(server))).await;
+    let observation = tokio::time::timeout(timeout, stage.scope(Prober::attempt(server))).await;
     observation.unwrap_or_else(|_| stage.timed_out(timeout).into())
 }
 
-impl Probe for Servers {
-    async fn attempt(&self) -> Observation {
+impl Prober for Servers {
+    async fn attempt(&self) -> ProbeObservation {
         let mut observation = self.observe().await;
-        if let Observation::Up { facts: Some(facts), .. } = &mut observation {
+        if let ProbeObservation::Up { facts: Some(facts), .. } = &mut observation {
             facts.set(Symptom::PromotionIsFinal);
         }
         observation
@@ -81,9 +81,9 @@ impl Probe for Servers {
 }
 
 impl Servers {
-    async fn observe(&self) -> Observation {
+    async fn observe(&self) -> ProbeObservation {
         if let [server] = self.servers.as_slice() {
-            return Probe::attempt(server).await;
+            return Prober::attempt(server).await;
         }
         let mut attempts = Vec::new();
         for server in &self.servers {
@@ -92,13 +92,11 @@ impl Servers {
         let observations = join_all(attempts).await;
         let index = select(&observations, &mut lock(&self.last_master));
         let all = || observations.iter().filter_map(facts_if_up);
-        let epoch = all().filter_map(Facts::epoch).max();
+        let epoch = all().filter_map(|facts| facts.epoch).max();
         let has_writable_replica = all().any(|facts| facts.read_only == Some(false));
         let mut selected = observations.into_iter().nth(index);
-        if let Some(Observation::Up { facts: Some(facts), .. }) = &mut selected {
-            if let Some(epoch) = epoch {
-                facts.set_epoch(epoch);
-            }
+        if let Some(ProbeObservation::Up { facts: Some(facts), .. }) = &mut selected {
+            facts.epoch = epoch;
             if has_writable_replica && facts.role == Some(Role::Replica) {
                 facts.read_only = Some(false);
             }
@@ -133,14 +131,19 @@ impl ProbeParameters for SentinelProbe {
 mod tests {
     use super::*;
 
-    fn up(role: Role, history: &str, offset: u64) -> Observation {
-        let facts = Facts { role: Some(role), history: Some(history.into()), offset: Some(offset), ..Facts::default() };
-        Observation::Up { latency: Duration::ZERO, facts: Some(Box::new(facts)), degraded: None }
+    fn up(role: Role, history: &str, offset: u64) -> ProbeObservation {
+        let facts = ProbeFacts {
+            role: Some(role),
+            history: Some(history.into()),
+            offset: Some(offset),
+            ..ProbeFacts::default()
+        };
+        ProbeObservation::Up { latency: Duration::ZERO, facts: Some(Box::new(facts)), degraded: None }
     }
 
     #[test]
     fn region_is_down_until_its_master_is_replaced() {
-        let down = || Observation::from(ProbeError::target(CauseKind::ConnectionRefused, "refused"));
+        let down = || ProbeObservation::from(ProbeError::target(CauseKind::ConnectionRefused, "refused"));
         let mut last = None;
         for (observations, expected, case) in [
             ([up(Role::Replica, "a", 5), up(Role::Replica, "a", 9)], 1, "the replica that is furthest ahead"),

@@ -24,11 +24,12 @@ use crate::sdk::config::path::Path;
 use crate::sdk::probe::causes::down;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
 use crate::sdk::traits::{
-    ActionContext, ActionResult, AnyAction, AnyNotifier, AnyProbe, Notifier, ParameterError, Probe, TryAction,
+    ActionContext, ActionResult, AnyAction, AnyNotifier, AnyProbe, Notifier, ParameterError, Prober, TryAction,
 };
 use crate::{CauseRow, Parameters, ProbeParameters, Requirements};
 use kernel::model::{
-    Applied, Audience, CauseKind, EffectKind, HumanDuration, Notice, Observation, Observed, Readiness, Touch, Verified,
+    Applied, Audience, CauseKind, EffectKind, HumanDuration, Notice, Observed, ProbeObservation, Readiness, Touch,
+    Verified,
 };
 
 pub(super) fn add_if_requested(mut rows: Rows) -> Rows {
@@ -133,9 +134,13 @@ impl ProbeParameters for FileProbe {
     }
 }
 
-impl Probe for FileProbe {
-    async fn attempt(&self) -> Observation {
-        if self.path.exists() { Observation::up(Duration::ZERO) } else { Observation::down(CauseKind::NotFound, "") }
+impl Prober for FileProbe {
+    async fn attempt(&self) -> ProbeObservation {
+        if self.path.exists() {
+            ProbeObservation::up(Duration::ZERO)
+        } else {
+            ProbeObservation::down(CauseKind::NotFound, "")
+        }
     }
 }
 

@@ -13,8 +13,6 @@
 
 pub(crate) mod added;
 pub mod autoscaler;
-#[doc(hidden)]
-pub mod blocker;
 pub mod capacity_mirror;
 pub mod count;
 pub mod family;

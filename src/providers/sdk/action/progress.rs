@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 
-use super::blocker::{stalled, take_blocker};
+use crate::sdk::traits::ActionContext;
 use kernel::model::Verified;
 
 tokio::task_local! {
@@ -29,11 +29,13 @@ pub(crate) fn report(evidence: &str) {
     });
 }
 
-/// Reports work that the server keeps trying without progress, as [`stalled`] does for `verify`.
-pub(crate) fn report_stalled(reason: &str, evidence: &str) {
-    if let Verified::NotYet { evidence } = stalled(reason, evidence) {
+/// Reports work that the server keeps trying without progress, as [`ActionContext::stalled`] does for `verify`.
+pub(crate) fn report_stalled(context: &ActionContext, reason: &str, evidence: &str) {
+    if let Verified::NotYet { evidence } = context.stalled(reason, evidence) {
         report(&evidence);
     }
     // A repeated stall is not sent, and must not be taken for that of the next report.
-    take_blocker();
+    if let Some(call) = context.authority.call_state() {
+        call.take_blocker();
+    }
 }

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use crate::sdk::prober::epoch_cache::{CachedEpoch, USUAL_MAX_AGE};
 use crate::sdk::sync::lock;
-use kernel::model::{Epoch, Observation};
+use kernel::model::{Epoch, ProbeObservation};
 
 /// Caches the epoch, so that a fast probe neither floods the manager nor always waits for it.
 #[derive(Default)]
@@ -16,11 +16,11 @@ impl ManagerEpoch {
     /// is unknown and the database is still up.
     pub(crate) async fn report(
         &self,
-        observation: &mut Observation,
+        observation: &mut ProbeObservation,
         deadline: Instant,
         fetch: impl Future<Output = Option<u64>>,
     ) {
-        let Observation::Up { facts: Some(facts), .. } = observation else { return };
+        let ProbeObservation::Up { facts: Some(facts), .. } = observation else { return };
         let cached = lock(&self.0).filter(|cached| cached.is_current(facts, USUAL_MAX_AGE));
         let epoch = match cached {
             Some(cached) => cached,
@@ -29,8 +29,7 @@ impl ManagerEpoch {
                 CachedEpoch::new(fetched.map(Epoch), facts)
             }
         };
-        // What the server itself holds says nothing about its manager.
-        facts.clear_epoch();
+        // This replaces the epoch that the server itself holds, which says nothing about its manager.
         lock(&self.0).insert(epoch).report(facts);
     }
 }

@@ -8,8 +8,8 @@ use crate::sdk::failure::Failure;
 use crate::sdk::net::dns;
 use crate::sdk::prober::ProbeContext;
 use crate::sdk::prober::classify::ProbeError;
-use crate::sdk::traits::{AnyProbe, Probe};
-use kernel::model::{CauseKind, Epoch, Facts, Measurement, Observation, Observed, Role};
+use crate::sdk::traits::{AnyProbe, Prober};
+use kernel::model::{CauseKind, Epoch, Observed, ProbeFacts, ProbeObservation, Role};
 
 /// Maximum number of a record's targets that a probe reports.
 const MAX_REPORTED_TARGETS: usize = 4;
@@ -40,8 +40,8 @@ struct TrafficProbe<R> {
     timeout: Duration,
 }
 
-impl<R: ReadTraffic> Probe for TrafficProbe<R> {
-    async fn attempt(&self) -> Observation {
+impl<R: ReadTraffic> Prober for TrafficProbe<R> {
+    async fn attempt(&self) -> ProbeObservation {
         let started = Instant::now();
         // The read ends first, to give its own reason. Both end before the probe's timeout, which would count as down.
         let read = self.reader.read_traffic(started + self.timeout.mul_f64(0.75));
@@ -56,17 +56,13 @@ impl<R: ReadTraffic> Probe for TrafficProbe<R> {
                 return ProbeError::local(cause, failure.reason).into();
             }
         };
-        let (role, value) = if traffic.is_routed { (Role::Primary, 1.0) } else { (Role::Replica, 0.0) };
-        let figures = vec![Measurement { name: Facts::TRAFFIC.into(), value, unit: String::new() }];
-        let mut facts = Facts { role: Some(role), figures, ..Facts::default() };
+        let role = Some(if traffic.is_routed { Role::Primary } else { Role::Replica });
+        let mut facts = ProbeFacts { role, is_route: true, epoch: traffic.epoch.map(Epoch), ..ProbeFacts::default() };
         if !traffic.is_routed && !traffic.targets.is_empty() {
             let targets = normalize(&traffic.targets).into_iter().take(MAX_REPORTED_TARGETS);
             facts.source = Some(targets.collect::<Vec<_>>().join(", "));
         }
-        if let Some(epoch) = traffic.epoch {
-            facts.set_epoch(Epoch(epoch));
-        }
-        Observation::Up { latency: started.elapsed(), facts: Some(Box::new(facts)), degraded: None }
+        ProbeObservation::Up { latency: started.elapsed(), facts: Some(Box::new(facts)), degraded: None }
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use super::classify::ProbeError;
-use kernel::model::{Cause, CauseKind, HumanDuration, Observation};
+use kernel::model::{Cause, CauseKind, HumanDuration, ProbeObservation};
 
 /// The percentage of the attempt's timeout that each address gets, so that a hung address cannot prevent a result for
 /// the others.
@@ -20,7 +20,7 @@ pub(crate) async fn probe_all_addresses<F>(
     addresses: &[SocketAddr],
     timeout: Duration,
     check: impl Fn(SocketAddr) -> F,
-) -> Observation
+) -> ProbeObservation
 where
     F: Future<Output = Result<Duration, ProbeError>>,
 {
@@ -54,9 +54,9 @@ where
     match (slowest, errors.into_iter().next()) {
         (Some(latency), Some((address, error))) if !error.ours => {
             let detail = format!("one of {} addresses, {}", addresses.len(), with_address(address, &error.detail));
-            Observation::Up { latency, facts: None, degraded: Some(Cause::new(error.kind, detail)) }
+            ProbeObservation::Up { latency, facts: None, degraded: Some(Cause::new(error.kind, detail)) }
         }
-        (Some(latency), _) => Observation::up(latency),
+        (Some(latency), _) => ProbeObservation::up(latency),
         (None, Some((address, error))) => ProbeError { detail: with_address(address, &error.detail), ..error }.into(),
         (None, None) => ProbeError::target(CauseKind::NameNotFound, "the name has no address").into(),
     }
@@ -71,7 +71,7 @@ mod tests {
         [1, 2, 3].map(|last| SocketAddr::from(([127, 0, 0, last], 80)))
     }
 
-    async fn observe(check: impl Fn(u8) -> Result<Duration, ProbeError>) -> Observation {
+    async fn observe(check: impl Fn(u8) -> Result<Duration, ProbeError>) -> ProbeObservation {
         let check = &check;
         probe_all_addresses(&addresses(), Duration::from_secs(5), |address| async move {
             let SocketAddr::V4(v4) = address else { return Err(ProbeError::local(CauseKind::LocalResource, "")) };
@@ -84,7 +84,7 @@ mod tests {
     async fn partial_failure_is_degraded_and_total_failure_is_down() {
         let success = Ok(Duration::from_millis(7));
         let refused = || Err(ProbeError::target(CauseKind::ConnectionRefused, "127.0.0.2:80: refused"));
-        assert_eq!(observe(|_| success.clone()).await, Observation::up(Duration::from_millis(7)));
+        assert_eq!(observe(|_| success.clone()).await, ProbeObservation::up(Duration::from_millis(7)));
         let degraded = observe(|last| if last == 2 { refused() } else { success.clone() }).await;
         assert_eq!(degraded.health(), Health::Up);
         assert_eq!(

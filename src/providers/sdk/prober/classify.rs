@@ -17,7 +17,7 @@ use h2::Reason;
 use rustix::io::Errno;
 use rustls::AlertDescription as Alert;
 
-use kernel::model::{CauseKind, Observation};
+use kernel::model::{CauseKind, ProbeObservation};
 
 /// The detail of a cause in which the server rejects the probe's client certificate, or its lack of one.
 pub(crate) const CLIENT_CERTIFICATE_REMEDY: &str =
@@ -75,7 +75,7 @@ impl ProbeError {
     }
 }
 
-impl From<ProbeError> for Observation {
+impl From<ProbeError> for ProbeObservation {
     fn from(probe_error: ProbeError) -> Self {
         if probe_error.ours {
             // `Unreachable` is a cause of Down only. Locally it means a missing route.
@@ -245,7 +245,7 @@ pub fn classify_chain_or(error: &(dyn Error + 'static), detail: impl Into<String
 mod tests {
     use super::*;
 
-    fn observe_errno(errno: Errno) -> Observation {
+    fn observe_errno(errno: Errno) -> ProbeObservation {
         classify_io(&io::Error::from_raw_os_error(errno.raw_os_error())).into()
     }
 
@@ -258,7 +258,10 @@ mod tests {
             (Errno::HOSTUNREACH, CauseKind::Unreachable),
             (Errno::TIMEDOUT, CauseKind::Timeout),
         ] {
-            assert!(matches!(observe_errno(errno), Observation::Down { cause, .. } if cause.kind == kind), "{errno:?}");
+            assert!(
+                matches!(observe_errno(errno), ProbeObservation::Down { cause, .. } if cause.kind == kind),
+                "{errno:?}"
+            );
         }
     }
 
@@ -276,7 +279,7 @@ mod tests {
             Errno::NETDOWN,
         ] {
             assert!(
-                matches!(observe_errno(errno), Observation::Unknown { cause } if cause.kind == CauseKind::LocalResource),
+                matches!(observe_errno(errno), ProbeObservation::Unknown { cause } if cause.kind == CauseKind::LocalResource),
                 "{errno:?}"
             );
         }

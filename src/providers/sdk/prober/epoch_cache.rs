@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use kernel::model::{Epoch, Facts, Role};
+use kernel::model::{Epoch, ProbeFacts, Role};
 
 /// The age up to which an epoch that is cheap to read counts.
 pub(crate) const USUAL_MAX_AGE: Duration = Duration::from_secs(2);
@@ -19,18 +19,16 @@ pub(crate) struct CachedEpoch {
 
 impl CachedEpoch {
     /// Stores an epoch that was read after `facts`.
-    pub(crate) fn new(epoch: Option<Epoch>, facts: &Facts) -> Self {
+    pub(crate) fn new(epoch: Option<Epoch>, facts: &ProbeFacts) -> Self {
         Self { epoch, role: facts.role, read_only: facts.read_only, read_at: Instant::now() }
     }
 
     /// True if the epoch is recent, and neither the role nor the fence has changed since.
-    pub(crate) fn is_current(&self, facts: &Facts, max_age: Duration) -> bool {
+    pub(crate) fn is_current(&self, facts: &ProbeFacts, max_age: Duration) -> bool {
         (self.role, self.read_only) == (facts.role, facts.read_only) && self.read_at.elapsed() < max_age
     }
 
-    pub(crate) fn report(&self, facts: &mut Facts) {
-        if let Some(epoch) = self.epoch {
-            facts.set_epoch(epoch);
-        }
+    pub(crate) fn report(&self, facts: &mut ProbeFacts) {
+        facts.epoch = self.epoch;
     }
 }

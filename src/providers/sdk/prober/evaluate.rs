@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::classify::ProbeError;
-use kernel::model::{Cause, CauseKind, Facts, HumanDuration, Observation, Role};
+use kernel::model::{Cause, CauseKind, HumanDuration, ProbeFacts, ProbeObservation, Role};
 
 /// Checks that the server has the expected role. Passes if no role is expected or the actual role is unknown.
 pub fn check_role(expected: Option<Role>, actual: Option<Role>) -> Result<(), ProbeError> {
@@ -19,19 +19,23 @@ pub fn check_role(expected: Option<Role>, actual: Option<Role>) -> Result<(), Pr
 }
 
 /// Builds an Up or Down observation from `result`, attaching the target's facts in either case.
-pub fn with_facts(result: Result<(), ProbeError>, facts: Facts, latency: Duration) -> Observation {
+pub(crate) fn observation_with_facts(
+    result: Result<(), ProbeError>,
+    facts: ProbeFacts,
+    latency: Duration,
+) -> ProbeObservation {
     let facts = Some(Box::new(facts));
-    match result.map_err(Observation::from) {
-        Ok(()) => Observation::Up { latency, facts, degraded: None },
-        Err(Observation::Down { cause, .. }) => Observation::Down { cause, facts },
+    match result.map_err(ProbeObservation::from) {
+        Ok(()) => ProbeObservation::Up { latency, facts, degraded: None },
+        Err(ProbeObservation::Down { cause, .. }) => ProbeObservation::Down { cause, facts },
         Err(other) => other,
     }
 }
 
 /// Converts the result of a check to an observation: up, degraded, or the error.
-pub fn to_observation(result: Result<Option<Cause>, ProbeError>, latency: Duration) -> Observation {
+pub(crate) fn observation_of(result: Result<Option<Cause>, ProbeError>, latency: Duration) -> ProbeObservation {
     match result {
-        Ok(degraded) => Observation::Up { latency, facts: None, degraded },
+        Ok(degraded) => ProbeObservation::Up { latency, facts: None, degraded },
         Err(error) => error.into(),
     }
 }

@@ -25,10 +25,14 @@ pub mod stage;
 pub(crate) mod storage_watch;
 pub mod tls;
 
-pub use attempt::attempt;
+pub use attempt::run_attempt;
 pub use context::{ProbeBuildError, ProbeClients, ProbeContext};
-pub use evaluate::{check_age, check_role, to_observation, with_facts};
+pub use evaluate::{check_age, check_role};
+pub(crate) use evaluate::{observation_of, observation_with_facts};
 pub use prerequisites::{read_secret, read_server_name, wait_for_rate_limit};
+
+#[allow(deprecated, reason = "the released paths")]
+pub use crate::compat::probe::{attempt, to_observation, with_facts};
 
 // Its path in earlier releases.
 #[doc(hidden)]

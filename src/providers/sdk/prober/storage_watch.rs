@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use crate::sdk::sync::lock;
-use kernel::model::{Facts, Role, Symptom};
+use kernel::model::{ProbeFacts, Role, Symptom};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -30,7 +30,7 @@ impl StorageWatch {
     }
 
     /// True if it is time for the next check. Only a primary that is meant to take writes gets one.
-    pub(crate) fn is_due(&self, facts: &Facts) -> bool {
+    pub(crate) fn is_due(&self, facts: &ProbeFacts) -> bool {
         let mut state = lock(&self.0);
         if facts.role != Some(Role::Primary) || facts.read_only == Some(true) {
             (state.counts, state.full_since) = (None, None);
@@ -65,7 +65,7 @@ impl StorageWatch {
     }
 
     /// Adds the result of the last check to the facts.
-    pub(crate) fn report(&self, facts: &mut Facts) {
+    pub(crate) fn report(&self, facts: &mut ProbeFacts) {
         if let Some(since) = lock(&self.0).full_since {
             facts.commits_hang = Some(since.elapsed());
             facts.set(Symptom::StorageFull);
@@ -89,7 +89,8 @@ mod tests {
     fn fence_ends_the_report() {
         let watch = StorageWatch::new();
         let is_reported = |read_only| {
-            let mut facts = Facts { role: Some(Role::Primary), read_only: Some(read_only), ..Facts::default() };
+            let mut facts =
+                ProbeFacts { role: Some(Role::Primary), read_only: Some(read_only), ..ProbeFacts::default() };
             watch.is_due(&facts);
             watch.report(&mut facts);
             facts.has(Symptom::StorageFull) && facts.commits_hang.is_some()

@@ -17,7 +17,7 @@ use url::Url;
 use super::redact::is_secret_key;
 use super::secret_set;
 use super::secret_set::SecretSet;
-use kernel::model::{Applied, Cause, Finding, Observation, Observed, Readiness, Verified};
+use kernel::model::{Applied, Cause, Finding, Observed, ProbeObservation, Readiness, Verified};
 
 /// Number of values retained per source. Responses to requests that used an earlier value may still arrive.
 const MAX_VALUES_PER_SOURCE: usize = 3;
@@ -214,7 +214,7 @@ impl Scrub for Cause {
     }
 }
 
-impl Scrub for Observation {
+impl Scrub for ProbeObservation {
     fn scrub(&mut self) {
         match self {
             Self::Up { degraded: Some(cause), .. } | Self::Down { cause, .. } | Self::Unknown { cause } => {
@@ -226,7 +226,9 @@ impl Scrub for Observation {
             Self::Up { facts, .. } | Self::Down { facts, .. } => facts.as_mut(),
             Self::Unknown { .. } => None,
         };
-        for measurement in facts.into_iter().flat_map(|facts| &mut facts.figures) {
+        let Some(facts) = facts else { return };
+        facts.other_daemons.scrub();
+        for measurement in &mut facts.measurements {
             scrub(&mut measurement.name);
             scrub(&mut measurement.unit);
         }

@@ -9,8 +9,7 @@ use serde_json::Value;
 use super::authority::{Authority, Denied};
 use super::error::ActionError;
 use super::permit::Permit;
-use crate::sdk::action::blocker::note_newer_epoch;
-use kernel::model::{Applied, Epoch, Finding, Observed, RunId, StepName, Verified};
+use kernel::model::{Applied, Blocker, Epoch, Finding, Observed, RunId, StepName, Verified};
 
 pub(super) const CANNOT_BE_UNDONE: &str = "this action cannot be undone";
 pub(super) const DEFAULT_VERIFY_INTERVAL: Duration = Duration::from_millis(250);
@@ -60,8 +59,26 @@ impl ActionContext {
 
     /// Tells the engine that `subject` stores this newer epoch, and returns the reason with which the call must fail.
     pub(crate) fn refuse_as_overtaken(&self, subject: &str, stored_epoch: u64) -> String {
-        note_newer_epoch(stored_epoch);
+        self.report_blocker(Blocker::NewerEpoch(Epoch(stored_epoch)));
         fenced_message(subject, stored_epoch, self.epoch.0)
+    }
+
+    /// Tells the engine what is in the way of the step, with the call's next progress or with its outcome.
+    pub(crate) fn report_blocker(&self, blocker: Blocker) {
+        if let Some(call) = self.authority.call_state() {
+            call.set_blocker(blocker);
+        }
+    }
+
+    /// Reports that the provider keeps trying without progress, and returns the result of `verify` that says so.
+    pub(crate) fn stalled(&self, reason: &str, evidence: &str) -> Verified {
+        self.report_blocker(Blocker::Stalled);
+        Verified::stalled(reason, evidence)
+    }
+
+    /// Returns the start of the call, if the executor has made it. A call may build its action anew for each poll.
+    pub(crate) fn call_start(&self) -> Option<Instant> {
+        self.authority.call_state().map(|call| call.started)
     }
 
     /// Returns the time remaining until the deadline.

@@ -1,5 +1,5 @@
 //! Object-safe versions of the probe, action and notifier traits (`Arc<dyn AnyAction>`), with blanket implementations.
-//! Futures are boxed here and nowhere else. A macro that boxes in each implementation adds a `where` clause to every
+//! Only those box their futures. A macro that boxes in each implementation adds a `where` clause to every
 //! method, which makes the compiler prove again and again that each client type is thread-safe; that cost half of the
 //! daemon's compile time.
 //!
@@ -14,10 +14,9 @@ use serde_json::Value;
 use super::action::{Action, ActionContext, ReadyContext};
 use super::authority::Denied;
 use super::notifier::{DEFAULT_DELIVERY_TIMEOUT, Notifier, SendError, Threads};
-use super::probe::Probe;
 use crate::sdk::net::resolver::with_last_good;
 use crate::sdk::sanitize::secrets::Scrub;
-use kernel::model::{Applied, Finding, Notice, Observation, Observed, Verified};
+use kernel::model::{Applied, Finding, Notice, Observed, ProbeObservation, Verified};
 
 impl Scrub for SendError {
     fn scrub(&mut self) {
@@ -34,7 +33,7 @@ impl Scrub for Denied {
 }
 
 /// Awaits `future` and redacts secrets from its output.
-async fn scrubbed<T: Scrub>(future: impl Future<Output = T>) -> T {
+pub(crate) async fn scrubbed<T: Scrub>(future: impl Future<Output = T>) -> T {
     let mut output = future.await;
     output.scrub();
     output
@@ -45,22 +44,21 @@ fn scrub_boxed<'a, T: Scrub + Send + 'a>(future: BoxFuture<'a, T>) -> BoxFuture<
     Box::pin(scrubbed(future))
 }
 
-/// Object-safe version of [`Probe`].
+/// Object-safe version of [`Probe`](super::Probe).
+#[allow(deprecated, reason = "a program may implement only the released method")]
 pub trait AnyProbe: Send + Sync {
-    /// See [`Probe::attempt`].
-    fn attempt(&self) -> BoxFuture<'_, Observation>;
-    /// See [`Probe::is_light`].
+    /// Checks the endpoint once.
+    #[cfg_attr(clippy, deprecated = "use `attempt_typed`")]
+    fn attempt(&self) -> BoxFuture<'_, kernel::model::Observation>;
+
+    /// See [`Prober::attempt`](super::Prober::attempt).
+    #[doc(hidden)]
+    fn attempt_typed(&self) -> BoxFuture<'_, ProbeObservation> {
+        Box::pin(async { self.attempt().await.into() })
+    }
+
+    /// See [`Probe::is_light`](super::Probe::is_light).
     fn is_light(&self) -> bool;
-}
-
-impl<P: Probe> AnyProbe for P {
-    fn attempt(&self) -> BoxFuture<'_, Observation> {
-        Box::pin(scrubbed(Probe::attempt(self)))
-    }
-
-    fn is_light(&self) -> bool {
-        Probe::is_light(self)
-    }
 }
 
 /// Object-safe version of [`Action`].

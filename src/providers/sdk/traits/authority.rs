@@ -1,5 +1,6 @@
 //! The check that a run may still change external systems (S3).
 
+use super::call_state::CallState;
 use kernel::model::Epoch;
 
 /// The reason that an external call is not allowed now.
@@ -28,4 +29,10 @@ pub trait Authority: Send + Sync {
     /// # Errors
     /// Returns [`Denied`] if the epoch was overtaken, the lease has expired, or the store is in doubt.
     fn permit(&self, epoch: Epoch) -> Result<(), Denied>;
+
+    /// Returns the state of the call that this authority was issued for. Only the executor's has one.
+    #[doc(hidden)]
+    fn call_state(&self) -> Option<&CallState> {
+        None
+    }
 }

@@ -1,12 +1,13 @@
 //! The trait that probes implement.
 
-use kernel::model::Observation;
+use kernel::model::ProbeObservation;
 
 /// A repeated check of one endpoint.
-pub trait Probe: Send + Sync {
+#[doc(hidden)]
+pub trait Prober: Send + Sync {
     /// Checks the endpoint once. The caller enforces the probe's timeout by dropping the future, so implementations
     /// must be cancel-safe.
-    fn attempt(&self) -> impl Future<Output = Observation> + Send;
+    fn attempt(&self) -> impl Future<Output = ProbeObservation> + Send;
 
     /// Returns true if an attempt is cheap and self-contained: it handles a bounded number of bytes and needs no other
     /// task or thread. Such attempts run on the scheduler thread, which avoids a thread switch. All others run

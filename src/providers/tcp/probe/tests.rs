@@ -7,11 +7,11 @@ use crate::sdk::probe::tests::*;
 async fn classifies_accepted_refused_and_dropped_connections() {
     let server = Server::with_response("").await;
     let tcp = |address: SocketAddr| probe(json!({ "tcp": { "address": address.to_string() } }));
-    assert_eq!(attempt(&*tcp(server.address), LONG_TIMEOUT).await.health(), Health::Up);
-    let observation = attempt(&*tcp(closed_port().await), LONG_TIMEOUT).await;
+    assert_eq!(run_attempt(&*tcp(server.address), LONG_TIMEOUT).await.health(), Health::Up);
+    let observation = run_attempt(&*tcp(closed_port().await), LONG_TIMEOUT).await;
     assert_observed(&observation, Health::Down, CauseKind::ConnectionRefused);
     let hole = black_hole().await;
-    let observation = attempt(&*tcp(hole.0), SHORT_TIMEOUT).await;
+    let observation = run_attempt(&*tcp(hole.0), SHORT_TIMEOUT).await;
     assert_observed(&observation, Health::Down, CauseKind::Timeout);
     assert!(observation.cause().unwrap().detail.starts_with("no connection"), "{observation:?}");
 }
@@ -40,12 +40,12 @@ async fn steps_match_lines_and_send_captured_groups() {
         let steps = json!([{ "expect": "^PING :(.+)$", "send": send, "send_hex": "ff" }, { "expect": "^S" }]);
         probe(json!({ "tcp": { "address": server.address.to_string(), "steps": steps } }))
     };
-    let observation = attempt(&*tcp("PONG $1"), LONG_TIMEOUT).await;
+    let observation = run_attempt(&*tcp("PONG $1"), LONG_TIMEOUT).await;
     assert_eq!(observation.health(), Health::Up, "{observation:?}");
-    let observation = attempt(&*tcp("PONG 43"), LONG_TIMEOUT).await;
+    let observation = run_attempt(&*tcp("PONG 43"), LONG_TIMEOUT).await;
     assert_observed(&observation, Health::Down, CauseKind::WrongAnswer);
     assert_eq!(observation.cause().unwrap().detail, "step 2 of 2: no line matches `^S`; the last one is \"N\"");
-    assert_observed(&attempt(&*tcp("short"), SHORT_TIMEOUT).await, Health::Down, CauseKind::Timeout);
+    assert_observed(&run_attempt(&*tcp("short"), SHORT_TIMEOUT).await, Health::Down, CauseKind::Timeout);
     for steps in [json!([{ "expect": "(" }]), json!([{ "send_hex": "f" }]), json!([{ "starttls": true }])] {
         assert!(build_error(json!({ "tcp": { "address": "h:1", "tls": true, "steps": steps } })).starts_with("steps:"));
     }
@@ -71,7 +71,7 @@ async fn starttls_verifies_the_server_and_drops_earlier_data() {
         let address = server.address.to_string();
         let tcp =
             json!({ "address": address, "steps": steps, "server_name": "mail.example", "ca_file": authority.file() });
-        attempt(&*probe(json!({ "tcp": tcp })), LONG_TIMEOUT).await
+        run_attempt(&*probe(json!({ "tcp": tcp })), LONG_TIMEOUT).await
     };
     assert_eq!(observe(&trusted, "encrypted").await.health(), Health::Up);
     assert_observed(&observe(&trusted, "injected").await, Health::Down, CauseKind::WrongAnswer);

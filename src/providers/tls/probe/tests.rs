@@ -14,21 +14,21 @@ fn tls_probe(server: &Server, authority: &Authority, extra: serde_json::Value) -
 async fn expiring_certificate_is_degraded() {
     let trusted = Authority::new();
     let long = trusted.identity("127.0.0.1", -DAY, 90 * DAY).serve().await;
-    let observation = attempt(&*tls_probe(&long, &trusted, json!({})), LONG_TIMEOUT).await;
+    let observation = run_attempt(&*tls_probe(&long, &trusted, json!({})), LONG_TIMEOUT).await;
     assert_eq!((observation.health(), observation.cause()), (Health::Up, None), "{observation:?}");
 
     // Five days plus a minute, so that five whole days remain when the probe runs.
     let short = trusted.identity("127.0.0.1", -DAY, 5 * DAY + 60).serve().await;
-    let observation = attempt(&*tls_probe(&short, &trusted, json!({})), LONG_TIMEOUT).await;
+    let observation = run_attempt(&*tls_probe(&short, &trusted, json!({})), LONG_TIMEOUT).await;
     assert_observed(&observation, Health::Up, CauseKind::CertificateExpiring);
     assert!(
         observation.cause().unwrap().detail.starts_with("the certificate ends in 5 days, on 20"),
         "{observation:?}"
     );
-    let observation = attempt(&*tls_probe(&short, &trusted, json!({ "days_left": 4 })), LONG_TIMEOUT).await;
+    let observation = run_attempt(&*tls_probe(&short, &trusted, json!({ "days_left": 4 })), LONG_TIMEOUT).await;
     assert_eq!((observation.health(), observation.cause()), (Health::Up, None), "{observation:?}");
     assert_observed(
-        &attempt(&*tls_probe(&long, &trusted, json!({ "days_left": 91 })), LONG_TIMEOUT).await,
+        &run_attempt(&*tls_probe(&long, &trusted, json!({ "days_left": 91 })), LONG_TIMEOUT).await,
         Health::Up,
         CauseKind::CertificateExpiring,
     );
@@ -45,7 +45,7 @@ async fn expiring_issuer_is_degraded_only_if_the_trust_depends_on_it() {
         let authority = Authority::valid_for(authority_days * DAY + 60);
         let lifetimes: Vec<i64> = intermediate_days.iter().map(|days| days * DAY + 60).collect();
         let server = authority.identity_via_intermediates("127.0.0.1", &lifetimes).serve().await;
-        let observation = attempt(&*tls_probe(&server, &authority, json!({})), LONG_TIMEOUT).await;
+        let observation = run_attempt(&*tls_probe(&server, &authority, json!({})), LONG_TIMEOUT).await;
         assert_eq!((observation.health(), observation.cause().is_some()), (Health::Up, issuer.is_some()));
         if let (Some(cause), Some(issuer)) = (observation.cause(), issuer) {
             assert!(cause.detail.contains("ends in 3 days") && cause.detail.contains(issuer), "{cause}");
@@ -59,7 +59,7 @@ async fn expiry_is_checked_without_verification() {
     for (valid_until, health) in [(90 * DAY, Health::Up), (-DAY, Health::Down)] {
         let server = untrusted.identity("other.example", -9 * DAY, valid_until).serve().await;
         let probe = tls_probe(&server, &trusted, json!({ "insecure_skip_verify": true }));
-        assert_eq!(attempt(&*probe, LONG_TIMEOUT).await.health(), health);
+        assert_eq!(run_attempt(&*probe, LONG_TIMEOUT).await.health(), health);
     }
 }
 
@@ -74,12 +74,12 @@ async fn invalid_certificate_is_down() {
         (trusted.identity_via_intermediate("127.0.0.1", false), "UnknownIssuer"),
     ] {
         let server = identity.serve().await;
-        let observation = attempt(&*tls_probe(&server, &trusted, json!({})), LONG_TIMEOUT).await;
+        let observation = run_attempt(&*tls_probe(&server, &trusted, json!({})), LONG_TIMEOUT).await;
         assert_observed(&observation, Health::Down, CauseKind::Tls);
         assert!(observation.cause().unwrap().detail.contains(expected), "{expected}: {observation:?}");
     }
     let full_chain = trusted.identity_via_intermediate("127.0.0.1", true).serve().await;
-    let observation = attempt(&*tls_probe(&full_chain, &trusted, json!({})), LONG_TIMEOUT).await;
+    let observation = run_attempt(&*tls_probe(&full_chain, &trusted, json!({})), LONG_TIMEOUT).await;
     assert_eq!(observation.health(), Health::Up, "{observation:?}");
 }
 
@@ -88,9 +88,9 @@ async fn server_name_overrides_host() {
     let trusted = Authority::new();
     let server = trusted.identity("api.example", -DAY, 90 * DAY).serve().await;
     let with_server_name = tls_probe(&server, &trusted, json!({ "server_name": "api.example" }));
-    assert_eq!(attempt(&*with_server_name, LONG_TIMEOUT).await.health(), Health::Up);
+    assert_eq!(run_attempt(&*with_server_name, LONG_TIMEOUT).await.health(), Health::Up);
     assert_observed(
-        &attempt(&*tls_probe(&server, &trusted, json!({})), LONG_TIMEOUT).await,
+        &run_attempt(&*tls_probe(&server, &trusted, json!({})), LONG_TIMEOUT).await,
         Health::Down,
         CauseKind::Tls,
     );
@@ -105,13 +105,13 @@ async fn failed_handshake_is_down() {
     })
     .await;
     let started = std::time::Instant::now();
-    let observation = attempt(&*tls_probe(&silent, &trusted, json!({})), SHORT_TIMEOUT).await;
+    let observation = run_attempt(&*tls_probe(&silent, &trusted, json!({})), SHORT_TIMEOUT).await;
     assert_observed(&observation, Health::Down, CauseKind::Timeout);
     assert!(observation.cause().unwrap().detail.contains("no handshake"), "{observation:?}");
     assert!(started.elapsed() < LONG_TIMEOUT / 2);
     let cutting = Server::start(|_, stream| async move { drop(stream) }).await;
     assert_observed(
-        &attempt(&*tls_probe(&cutting, &trusted, json!({})), LONG_TIMEOUT).await,
+        &run_attempt(&*tls_probe(&cutting, &trusted, json!({})), LONG_TIMEOUT).await,
         Health::Down,
         CauseKind::ConnectionReset,
     );
@@ -122,12 +122,12 @@ async fn failed_handshake_is_down() {
     })
     .await;
     assert_observed(
-        &attempt(&*tls_probe(&plain, &trusted, json!({})), LONG_TIMEOUT).await,
+        &run_attempt(&*tls_probe(&plain, &trusted, json!({})), LONG_TIMEOUT).await,
         Health::Down,
         CauseKind::Tls,
     );
     let closed = probe(json!({ "tls": { "address": closed_port().await.to_string(), "ca_file": trusted.file() } }));
-    assert_observed(&attempt(&*closed, LONG_TIMEOUT).await, Health::Down, CauseKind::ConnectionRefused);
+    assert_observed(&run_attempt(&*closed, LONG_TIMEOUT).await, Health::Down, CauseKind::ConnectionRefused);
 }
 
 #[test]
@@ -190,6 +190,6 @@ async fn starttls_precedes_the_handshake() {
         })
         .await;
         let tls = tls_probe(&server, &trusted, json!({ "starttls": protocol, "server_name": "api.example" }));
-        assert_observed(&attempt(&*tls, LONG_TIMEOUT).await, Health::Up, CauseKind::CertificateExpiring);
+        assert_observed(&run_attempt(&*tls, LONG_TIMEOUT).await, Health::Up, CauseKind::CertificateExpiring);
     }
 }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use futures::future::join_all;
-use kernel::model::{CauseKind, Epoch, Facts, Health, Outputs, Role, Verified};
+use kernel::model::{CauseKind, Epoch, Health, Outputs, ProbeFacts, Role, Symptom, Verified};
 use providers::ProbeKind;
 use providers::sdk::clients::{AlertOnly, LocalFiles};
-use providers::sdk::prober::{ProbeClients, ProbeContext, attempt};
+use providers::sdk::prober::{ProbeClients, ProbeContext, run_attempt};
 use providers::sdk::traits::AnyProbe;
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -306,20 +306,20 @@ async fn agent_serves_each_listed_service_and_reports_its_epoch() -> Result<()> 
         let kind: ProbeKind = serde_json::from_value(json!({ "agent": address(service) }))?;
         Ok(kind.build(&context)?.into())
     };
-    assert_eq!(expect_facts(&probe("shop")?).await.epoch(), Some(Epoch(9)));
+    assert_eq!(expect_facts(&probe("shop")?).await.epoch, Some(Epoch(9)));
 
     // Many more than the agent takes connections from one caller. The first sends the heartbeat that they share.
     let services = std::iter::once("other").chain(std::iter::repeat_n("billing", 100));
     let probes = services.map(probe).collect::<Result<Vec<_>>>()?;
     for _ in 0..3 {
-        let observations = join_all(probes.iter().map(|probe| attempt(&**probe, WAIT_TIMEOUT))).await;
+        let observations = join_all(probes.iter().map(|probe| run_attempt(&**probe, WAIT_TIMEOUT))).await;
         assert_eq!(observations[0].cause().map(|cause| cause.kind), Some(CauseKind::LocalSettings));
         assert_eq!(observations[1..].iter().find(|observation| observation.health() != Health::Up), None);
     }
     Ok(())
 }
 
-async fn facts(server: &Postgres) -> Result<Facts> {
+async fn facts(server: &Postgres) -> Result<ProbeFacts> {
     let kind: ProbeKind = serde_json::from_value(json!({ "postgres": { "url": server.url() } }))?;
     Ok(expect_facts(&kind.build(&ProbeContext::new(ProbeClients::system(), WAIT_TIMEOUT))?.into()).await)
 }
@@ -339,9 +339,9 @@ async fn no_client_passes_the_fence_and_a_promotion_lifts_it() -> Result<()> {
     assert_eq!(fixture.west.value("SELECT count(*) FROM writes").await?, "1");
 
     let fenced = facts(east).await?;
-    assert_eq!((fenced.role, fenced.read_only, fenced.epoch()), (Some(Role::Primary), Some(true), Some(Epoch(5))));
+    assert_eq!((fenced.role, fenced.read_only, fenced.epoch), (Some(Role::Primary), Some(true), Some(Epoch(5))));
     assert_eq!((fenced.offset, fenced.history.as_deref()), (facts(&fixture.west).await?.offset, Some("1")));
-    assert!(!fenced.has_flag(Facts::HELD));
+    assert!(!fenced.has(Symptom::Held));
     assert!(fixture.lift().not_ready_reasons().await.contains("former primary"));
 
     assert!(expect_refused(fixture.lift().at_epoch(4).apply().await, false)?.contains("epoch 5"));
@@ -378,7 +378,7 @@ async fn hold_is_reported_and_ends_without_the_standby() -> Result<()> {
     fixture.west.kill9();
     fixture.east.server.restart().await?;
     let held = facts(&fixture.east.server).await?;
-    assert_eq!((held.role, held.read_only, held.has_flag(Facts::HELD)), (Some(Role::Primary), Some(true), true));
+    assert_eq!((held.role, held.read_only, held.has(Symptom::Held)), (Some(Role::Primary), Some(true), true));
     fixture.lift().run().await?;
     fixture.wait_until_writable().await
 }
@@ -496,7 +496,7 @@ async fn standby_is_broken_unless_a_person_stopped_it_and_is_copied_if_its_wal_i
     let mut fixture = Fixture::start().await?;
     fixture.strand(0).await?;
     complete(&fixture.rejoin(false), &fixture.east).await?;
-    assert!(!facts(&fixture.east.server).await?.has_flag(Facts::REPLICATION_BROKEN));
+    assert!(!facts(&fixture.east.server).await?.has(Symptom::ReplicationBroken));
     fixture.east.kill9();
     for _ in 0..3 {
         fixture.west.sql("INSERT INTO writes VALUES (1); SELECT pg_switch_wal(); CHECKPOINT").await?;
@@ -505,9 +505,9 @@ async fn standby_is_broken_unless_a_person_stopped_it_and_is_copied_if_its_wal_i
     fixture.east.server.restart().await?;
     fixture.east.start_agent().await?;
     let east = &fixture.east.server;
-    assert!(facts(east).await?.has_flag(Facts::REPLICATION_BROKEN));
+    assert!(facts(east).await?.has(Symptom::ReplicationBroken));
     east.sql("SELECT pg_wal_replay_pause()").await?;
-    assert!(!facts(east).await?.has_flag(Facts::REPLICATION_BROKEN));
+    assert!(!facts(east).await?.has(Symptom::ReplicationBroken));
     east.sql("SELECT pg_wal_replay_resume()").await?;
 
     let started = east.value("SELECT pg_postmaster_start_time()").await?;

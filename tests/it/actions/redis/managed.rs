@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use kernel::model::{CauseKind, Health};
 use providers::ProbeKind;
-use providers::sdk::prober::{ProbeClients, ProbeContext, attempt};
+use providers::sdk::prober::{ProbeClients, ProbeContext, run_attempt};
 use serde_json::json;
 
 use crate::actions::{ActionUnderTest, clients, expect_impossible};
@@ -94,13 +94,13 @@ async fn redis_cluster_is_down_without_its_slots_and_is_never_changed() -> Resul
     node.wait_ready(START_TIMEOUT, "a response", async || call::<()>(&url, &["PING"]).await).await?;
     let kind: ProbeKind = serde_json::from_value(json!({ "redis": { "url": url } }))?;
     let probe = kind.build(&ProbeContext::new(ProbeClients::system(), START_TIMEOUT))?;
-    let observation = attempt(&*probe, START_TIMEOUT).await;
+    let observation = run_attempt(&*probe, START_TIMEOUT).await;
     assert_eq!(observation.health(), Health::Down);
     assert_eq!(observation.cause().map(|cause| cause.kind), Some(CauseKind::NotServing));
 
     call::<()>(&url, &["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).await?;
     eventually(START_TIMEOUT, "the cluster to be up", async || {
-        ensure!(attempt(&*probe, START_TIMEOUT).await.health() == Health::Up);
+        ensure!(run_attempt(&*probe, START_TIMEOUT).await.health() == Health::Up);
         Ok(())
     })
     .await?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
-use kernel::model::{Facts, Health, Verified};
+use kernel::model::{Health, ProbeFacts, Symptom, Verified};
 use serde_json::{Value, json};
 
 use crate::actions::{
@@ -19,7 +19,7 @@ fn action(kind: &str, params: Value) -> ActionUnderTest {
     ActionUnderTest::new(kind, params, &Arc::new(clients()))
 }
 
-async fn facts(server: &Redis) -> Facts {
+async fn facts(server: &Redis) -> ProbeFacts {
     expect_facts(&build_probe(json!({ "redis": { "url": server.url() } }))).await
 }
 
@@ -82,7 +82,7 @@ async fn wrong_password_small_memory_and_failed_disk_are_reported() -> Result<()
 
     set(&replica, "masterauth", "stale").await?;
     replica.call::<()>(&["CLIENT", "KILL", "TYPE", "master"]).await?;
-    assert!(facts(&replica).await.has_flag(Facts::REPLICATION_BROKEN));
+    assert!(facts(&replica).await.has(Symptom::ReplicationBroken));
     let rejoin = action("redis.rejoin", json!({ "url": replica.url(), "master": master.url() }));
     expect_in_progress(rejoin.observe().await)?;
     assert!(expect_not_yet(rejoin.verify_once().await)?.contains("link to the master is down"));
@@ -93,7 +93,7 @@ async fn wrong_password_small_memory_and_failed_disk_are_reported() -> Result<()
     set(&master, "save", "1 1").await?;
     let probe = build_probe(json!({ "redis": { "url": master.url() } }));
     eventually(WAIT_TIMEOUT, "writes to be refused", async || {
-        ensure!(probe.attempt().await.health() == Health::Down);
+        ensure!(probe.attempt_typed().await.health() == Health::Down);
         Ok(())
     })
     .await?;

@@ -24,7 +24,7 @@ async fn marking(params: &Value, marker: &Arc<Marker>) -> Arc<MarkingProbe> {
 }
 
 async fn others(probe: &Arc<MarkingProbe>) -> usize {
-    expect_facts(&(Arc::clone(probe) as Arc<dyn AnyProbe>)).await.other_daemons().count()
+    expect_facts(&(Arc::clone(probe) as Arc<dyn AnyProbe>)).await.other_daemons.len()
 }
 
 async fn wait_for_others(probe: &Arc<MarkingProbe>, count: usize) -> Result<()> {
@@ -57,7 +57,7 @@ pub async fn only_independent_daemons_notice_each_other(params: &Value) -> Resul
 }
 
 async fn epoch(params: &Value) -> Option<Epoch> {
-    expect_facts(&build_probe(params.clone())).await.epoch()
+    expect_facts(&build_probe(params.clone())).await.epoch
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -81,7 +81,7 @@ async fn postgres_reports_epoch_and_live_marks() -> Result<()> {
     let file = standby.data_dir().join("postgresql.auto.conf");
     std::fs::write(&file, std::fs::read_to_string(&file)? + "\nfailoverd.epoch_7 = 'run'\n")?;
     standby.promote().await?;
-    assert_eq!(expect_facts(&probe).await.epoch(), Some(Epoch(7)));
+    assert_eq!(expect_facts(&probe).await.epoch, Some(Epoch(7)));
     Ok(())
 }
 

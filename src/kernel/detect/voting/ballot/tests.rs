@@ -2,7 +2,7 @@ use std::sync::Arc;
 
 use super::*;
 use crate::detect::monitor::Monitor;
-use crate::model::{CauseKind, HumanDuration, Now, Observation, WallTime, fixtures};
+use crate::model::{CauseKind, HumanDuration, Now, ProbeObservation, WallTime, fixtures};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -184,7 +184,7 @@ fn stall_does_not_move_the_first_failure_of_a_vote() {
     let mut monitor = Monitor::new(Arc::new(settings()), now(0));
     let fail = |monitor: &mut Monitor, seconds: std::ops::Range<u64>| {
         for second in seconds {
-            monitor.observe(0, at(second * 1_000), Observation::down(CauseKind::Timeout, "no answer"));
+            monitor.observe(0, at(second * 1_000), ProbeObservation::down(CauseKind::Timeout, "no answer"));
         }
     };
     fail(&mut monitor, 1..5);

@@ -229,7 +229,7 @@ impl Checker {
         self.is_manual_command =
             matches!(event, EngineEvent::Command { command: Command::Failover { .. } | Command::Execute { .. }, .. });
         match event {
-            EngineEvent::Observed { probe, started, observation } => {
+            EngineEvent::Probed { probe, started, observation } => {
                 if let Some(settings) = self.settings.probe(probe).cloned() {
                     self.votes.record_observation(&settings, *started, observation);
                 }

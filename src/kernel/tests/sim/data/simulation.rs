@@ -82,7 +82,7 @@ impl Simulation {
                 "db" => self.world.probe_database(EAST, Some(Role::Primary)),
                 _ => self.world.probe_database(WEST, self.setup.expects_replica.then_some(Role::Replica)),
             };
-            self.send_event(EngineEvent::Observed { probe: probe.into(), started: self.now().mono, observation });
+            self.send_event(EngineEvent::Probed { probe: probe.into(), started: self.now().mono, observation });
         }
         // A call takes one tick, so that the world can change between two phases.
         for call in std::mem::take(&mut self.requests.calls) {

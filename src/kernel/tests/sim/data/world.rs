@@ -144,26 +144,26 @@ impl World {
         self.acknowledged.iter().copied().filter(|write| log.binary_search(write).is_err())
     }
 
-    pub fn probe_api(&self, side: usize) -> Observation {
+    pub fn probe_api(&self, side: usize) -> ProbeObservation {
         match self.apis[side] {
-            true => Observation::up(Duration::from_millis(5)),
-            false => Observation::down(CauseKind::HttpStatus, "503"),
+            true => ProbeObservation::up(Duration::from_millis(5)),
+            false => ProbeObservation::down(CauseKind::HttpStatus, "503"),
         }
     }
 
-    pub fn probe_database(&self, side: usize, expect: Option<Role>) -> Observation {
+    pub fn probe_database(&self, side: usize, expect: Option<Role>) -> ProbeObservation {
         let database = &self.databases[side];
         if !database.is_up {
-            return Observation::down(CauseKind::ConnectionRefused, "refused");
+            return ProbeObservation::down(CauseKind::ConnectionRefused, "refused");
         }
         let (written, history) = (database.log.len(), Some(database.timeline.to_string()));
         let replayed = database.damaged_at.unwrap_or(written).min(written);
-        let mut facts = Facts {
+        let mut facts = ProbeFacts {
             role: Some(database.role),
             offset: Some(offset(written)),
             transaction: Some(replayed as u64),
             cluster: Some("7".into()),
-            ..Facts::default()
+            ..ProbeFacts::default()
         };
         if database.role == Role::Primary {
             (facts.history, facts.completed) = (history, Some(written as u64));
@@ -183,9 +183,9 @@ impl World {
         let facts = Some(Box::new(facts));
         match expect {
             Some(role) if role != database.role => {
-                Observation::Down { cause: Cause::new(CauseKind::WrongRole, "the other role"), facts }
+                ProbeObservation::Down { cause: Cause::new(CauseKind::WrongRole, "the other role"), facts }
             }
-            _ => Observation::Up { latency: Duration::from_millis(5), facts, degraded: None },
+            _ => ProbeObservation::Up { latency: Duration::from_millis(5), facts, degraded: None },
         }
     }
 

@@ -83,7 +83,7 @@ impl Simulation {
     /// Creates an engine from the journal as it is stored.
     fn new_engine(&self, member: usize) -> Engine {
         let stored = serde_json::to_string(&self.records).expect("JSON");
-        let records: Vec<JournalRecord> = serde_json::from_str(&stored).expect("the same");
+        let records: Vec<JournalRecord> = serde_json::from_slice(stored.as_bytes()).expect("the same");
         let mut engine =
             Engine::from_records(self.setup.settings(member), &records, self.now()).expect("its own records");
         engine.set_readable_format(self.readable_format());
@@ -240,7 +240,7 @@ impl Simulation {
             let interval = if kind == "traffic" { self.setup.traffic_interval_secs } else { 1 };
             if self.time.is_multiple_of(interval * 1_000) || requested.contains(&probe) {
                 let observation = self.world.probe(daemon, kind, service, region);
-                events.push(EngineEvent::Observed { probe, started: self.now().mono, observation });
+                events.push(EngineEvent::Probed { probe, started: self.now().mono, observation });
             }
         }
         events

@@ -363,51 +363,51 @@ impl World {
     }
 
     /// Probes a target as `daemon` sees it. A database probe also leaves that daemon's mark.
-    pub fn probe(&mut self, daemon: Daemon, kind: &str, service: usize, region: usize) -> Observation {
+    pub fn probe(&mut self, daemon: Daemon, kind: &str, service: usize, region: usize) -> ProbeObservation {
         if kind == "traffic" && !self.reaches_traffic(daemon) {
-            return Observation::unknown(CauseKind::QueryFailed, "no response");
+            return ProbeObservation::unknown(CauseKind::QueryFailed, "no response");
         }
         if kind != "traffic" && !self.reaches(daemon, region) {
-            return Observation::down(CauseKind::ConnectionRefused, "no route");
+            return ProbeObservation::down(CauseKind::ConnectionRefused, "no route");
         }
         let (mut observation, now) = (self.observe(kind, service, region), self.now);
-        let Observation::Up { facts: Some(facts), .. } = &mut observation else { return observation };
+        let ProbeObservation::Up { facts: Some(facts), .. } = &mut observation else { return observation };
         if kind == "traffic" {
-            facts.set_epoch(self.services[service].traffic_epoch);
+            facts.epoch = Some(self.services[service].traffic_epoch);
         } else if self.provider.is_none() {
             if !self.counts_keys {
                 facts.keys = None;
             }
             if self.has_diverged(service, region) {
-                facts.set_flag(Facts::DIVERGED);
+                facts.set(Symptom::Diverged);
             }
             if self.reports_messages && facts.streaming == Some(true) {
                 facts.last_message = Some(Duration::ZERO);
             }
             if self.has_manager {
-                facts.set_flag(Facts::PROMOTION_IS_FINAL);
+                facts.set(Symptom::PromotionIsFinal);
             }
             let has_agents = self.has_agents;
             let server = self.server_mut(service, region);
-            facts.set_epoch(server.epoch);
+            facts.epoch = Some(server.epoch);
             if server.is_fenced && server.is_held {
-                facts.set_flag(Facts::HELD);
+                facts.set(Symptom::Held);
                 if has_agents {
-                    facts.set_flag(Facts::HELD_BY_AGENT);
+                    facts.set(Symptom::HeldByAgent);
                 }
             }
             if facts.streaming == Some(false) && !server.is_cut_off {
-                facts.set_flag(Facts::REPLICATION_BROKEN);
+                facts.set(Symptom::ReplicationBroken);
             }
             server.marks[daemon as usize] = Some(now);
             if server.marks[1 - daemon as usize].is_some_and(|at| now < at + MARK_TTL_MS) {
-                facts.add_other_daemon("other");
+                facts.other_daemons.push("other".into());
             }
         }
         observation
     }
 
-    fn observe(&self, kind: &str, service: usize, region: usize) -> Observation {
+    fn observe(&self, kind: &str, service: usize, region: usize) -> ProbeObservation {
         let is_large = self.services[service].servers[region].is_large;
         let (server, has_traffic) = (self.server(service, region), self.services[service].traffic == region);
         let role = |is_primary| Some(if is_primary { Role::Primary } else { Role::Replica });
@@ -416,21 +416,21 @@ impl World {
         }
         let mut facts = match kind {
             "traffic" if self.hanging == Some("route") => {
-                return Observation::Unknown { cause: Cause::new(CauseKind::ControlPlane, "no response") };
+                return ProbeObservation::Unknown { cause: Cause::new(CauseKind::ControlPlane, "no response") };
             }
             "traffic" if self.record_target.is_some() => {
-                Facts { role: role(false), source: self.record_target.map(str::to_owned), ..Facts::default() }
+                ProbeFacts { role: role(false), source: self.record_target.map(str::to_owned), ..ProbeFacts::default() }
             }
-            "traffic" => Facts { role: role(has_traffic), ..Facts::default() },
-            _ if !self.is_up[region] => return Observation::down(CauseKind::ConnectionRefused, "refused"),
+            "traffic" => ProbeFacts { role: role(has_traffic), ..ProbeFacts::default() },
+            _ if !self.is_up[region] => return ProbeObservation::down(CauseKind::ConnectionRefused, "refused"),
             "health" if has_traffic && !self.is_writable(service, region) => {
-                return Observation::down(CauseKind::HttpStatus, "503");
+                return ProbeObservation::down(CauseKind::HttpStatus, "503");
             }
             "health" if self.is_broken[region] || (self.has_pilot_lights && !is_large) => {
-                return Observation::down(CauseKind::HttpStatus, "503");
+                return ProbeObservation::down(CauseKind::HttpStatus, "503");
             }
-            "health" => return Observation::up(Duration::from_millis(5)),
-            _ => Facts {
+            "health" => return ProbeObservation::up(Duration::from_millis(5)),
+            _ => ProbeFacts {
                 role: role(server.source.is_none()),
                 offset: Some(server.log.len() as u64),
                 keys: Some(server.log.len() as u64),
@@ -442,39 +442,39 @@ impl World {
                 promoted_at: server.promoted_at.map(|length| length as u64),
                 streaming: server.source.map(|_| self.is_streaming(service, region)),
                 lag: self.is_streaming(service, region).then(Lag::default),
-                ..Facts::default()
+                ..ProbeFacts::default()
             },
         };
         if kind == "db" && self.full_disk == Some(region) {
             facts.commits_hang = Some(Duration::from_secs(5));
-            facts.set_flag(Facts::STORAGE_FULL);
+            facts.set(Symptom::StorageFull);
         }
-        Observation::Up { latency: Duration::from_millis(5), facts: Some(Box::new(facts)), degraded: None }
+        ProbeObservation::Up { latency: Duration::from_millis(5), facts: Some(Box::new(facts)), degraded: None }
     }
 
-    fn ask_provider(&self, provider: Provider, service: usize, region: usize) -> Observation {
+    fn ask_provider(&self, provider: Provider, service: usize, region: usize) -> ProbeObservation {
         let server = &self.services[service].servers[region];
-        let figure = |name: &str, value| Measurement { name: name.into(), value, unit: String::new() };
-        let grace = figure(Facts::LOCAL_FAILOVER, if provider.is_multi_az { 180.0 } else { 0.0 });
+        let local_failover = Some(Duration::from_secs(if provider.is_multi_az { 180 } else { 0 }));
         let facts = match (self.status(region), server.source) {
-            _ if !self.is_up[region] => return Observation::unknown(CauseKind::ControlPlane, "no response"),
-            (Status::Throttled, _) => return Observation::unknown(CauseKind::LocalThrottled, "rate exceeded"),
-            (Status::Failed, _) => return Observation::down(CauseKind::Unhealthy, "failed"),
+            _ if !self.is_up[region] => return ProbeObservation::unknown(CauseKind::ControlPlane, "no response"),
+            (Status::Throttled, _) => return ProbeObservation::unknown(CauseKind::LocalThrottled, "rate exceeded"),
+            (Status::Failed, _) => return ProbeObservation::down(CauseKind::Unhealthy, "failed"),
             (Status::Rebooting, _) => {
-                let facts = Facts { figures: vec![grace, figure(Facts::REPAIRING, 1.0)], ..Facts::default() };
+                let facts =
+                    ProbeFacts { local_failover, symptoms: [Symptom::Repairing].into(), ..ProbeFacts::default() };
                 let cause = Cause::new(CauseKind::Unhealthy, "rebooting");
-                return Observation::Down { cause, facts: Some(Box::new(facts)) };
+                return ProbeObservation::Down { cause, facts: Some(Box::new(facts)) };
             }
             (_, None) => {
                 let read_only = server.is_fenced.then_some(true);
-                Facts { role: Some(Role::Primary), read_only, figures: vec![grace], ..Facts::default() }
+                ProbeFacts { role: Some(Role::Primary), read_only, local_failover, ..ProbeFacts::default() }
             }
             (_, Some(_)) => {
                 let lag = Some(Lag { time: provider.lag, bytes: None });
-                Facts { role: Some(Role::Replica), streaming: Some(true), lag, ..Facts::default() }
+                ProbeFacts { role: Some(Role::Replica), streaming: Some(true), lag, ..ProbeFacts::default() }
             }
         };
-        Observation::Up { latency: Duration::from_millis(5), facts: Some(Box::new(facts)), degraded: None }
+        ProbeObservation::Up { latency: Duration::from_millis(5), facts: Some(Box::new(facts)), degraded: None }
     }
 
     /// True if the call reaches its target.

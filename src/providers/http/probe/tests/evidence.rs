@@ -2,8 +2,8 @@
 
 use super::*;
 
-async fn observe(bytes: impl Into<Vec<u8>>, extra: serde_json::Value) -> Observation {
-    attempt(&*http_probe(&Server::with_response(bytes).await, extra), LONG_TIMEOUT).await
+async fn observe(bytes: impl Into<Vec<u8>>, extra: serde_json::Value) -> ProbeObservation {
+    run_attempt(&*http_probe(&Server::with_response(bytes).await, extra), LONG_TIMEOUT).await
 }
 
 #[tokio::test]
@@ -69,7 +69,11 @@ async fn endless_body_is_read_only_until_the_result_is_known() {
     }
     let server = Server::with_response(stream("200 OK")).await;
     for extra in [json!({ "contains": "other" }), json!({ "not_matches": "error" })] {
-        assert_observed(&attempt(&*http_probe(&server, extra), SHORT_TIMEOUT).await, Health::Down, CauseKind::Timeout);
+        assert_observed(
+            &run_attempt(&*http_probe(&server, extra), SHORT_TIMEOUT).await,
+            Health::Down,
+            CauseKind::Timeout,
+        );
     }
 }
 
@@ -86,7 +90,7 @@ async fn silent_reused_connection_is_raced_by_a_fresh_one() {
         serde_json::from_value(json!({ "http": { "url": format!("http://{}/", server.address) } })).unwrap();
     let probe = kind.build(&ProbeContext { timeout: SHORT_TIMEOUT, ..context() }).unwrap();
     for _ in 0..3 {
-        assert_eq!(attempt(&*probe, LONG_TIMEOUT).await.health(), Health::Up);
+        assert_eq!(run_attempt(&*probe, LONG_TIMEOUT).await.health(), Health::Up);
     }
 }
 
@@ -104,6 +108,6 @@ async fn connection_is_not_reused_after_a_failure_or_for_another_server() {
         [(draining.address, Health::Down), (draining.address, Health::Up), (closed_port().await, Health::Down)]
     {
         std::fs::write(file.path(), format!("http://{address}/")).unwrap();
-        assert_eq!(attempt(&*probe, LONG_TIMEOUT).await.health(), health);
+        assert_eq!(run_attempt(&*probe, LONG_TIMEOUT).await.health(), health);
     }
 }

@@ -44,11 +44,15 @@ async fn missing_or_expired_client_certificate_is_unknown_until_its_files_are_re
         };
         let with_certificate = build(authority.identity("probe", -2 * DAY, -DAY).write_to(dir.path()));
         for probe in [&build(json!(null)), &with_certificate] {
-            assert_observed(&attempt(&**probe, LONG_TIMEOUT).await, Health::Unknown, CauseKind::AuthenticationFailed);
+            assert_observed(
+                &run_attempt(&**probe, LONG_TIMEOUT).await,
+                Health::Unknown,
+                CauseKind::AuthenticationFailed,
+            );
         }
         if http_version == "1.1" {
             authority.identity("probe", -DAY, DAY).write_to(dir.path());
-            let observation = attempt(&*with_certificate, LONG_TIMEOUT).await;
+            let observation = run_attempt(&*with_certificate, LONG_TIMEOUT).await;
             assert_eq!(observation.health(), Health::Up, "{observation:?}");
         }
     }

@@ -40,7 +40,7 @@ async fn redirect_keeps_the_region_and_gives_credentials_only_to_the_configured_
     let probe = probe(json!({ "http": { "url": "http://shop.invalid/first", "connect_to": region.address.to_string(),
         "method": "PUT", "follow_redirects": true, "headers": { "x-token": "t" },
         "basic_auth": { "username": "me", "password": { "file": password.path() } } } }));
-    assert_eq!(attempt(&*probe, LONG_TIMEOUT).await.health(), Health::Up);
+    assert_eq!(run_attempt(&*probe, LONG_TIMEOUT).await.health(), Health::Up);
     let (second, last) = (requests.lock().unwrap()[1].clone(), other_requests.lock().unwrap()[0].clone());
     assert!(second.starts_with("PUT /second ") && last.starts_with("GET / "), "{second}{last}");
     for line in ["host: shop.invalid", "authorization: Basic bWU6cEBzcw==", "x-token: t", "cookie: a=1"] {
@@ -56,14 +56,14 @@ async fn forwarding_proxy_is_blamed_for_its_own_failures() {
         let (proxy, requests) = recording_server(move |_| status.into()).await;
         let proxy = format!("http://me:p%40ss@{}", proxy.address);
         let probe = probe(json!({ "http": { "url": "http://shop.invalid/a?b", "proxy": proxy } }));
-        assert_eq!(attempt(&*probe, LONG_TIMEOUT).await.health(), health, "{status}");
+        assert_eq!(run_attempt(&*probe, LONG_TIMEOUT).await.health(), health, "{status}");
         let request = requests.lock().unwrap()[0].clone();
         assert!(request.starts_with("GET http://shop.invalid/a?b HTTP/1.1\r\n"), "{request}");
         assert!(request.contains("proxy-authorization: Basic bWU6cEBzcw==\r\n"), "{request}");
     }
     let dead =
         probe(json!({ "http": { "url": "http://shop.invalid/", "proxy": format!("http://{}", closed_port().await) } }));
-    assert_observed(&attempt(&*dead, LONG_TIMEOUT).await, Health::Unknown, CauseKind::LocalProxy);
+    assert_observed(&run_attempt(&*dead, LONG_TIMEOUT).await, Health::Unknown, CauseKind::LocalProxy);
 }
 
 /// A double of a proxy that serves `CONNECT` (RFC 9110, section 9.3.6) to a loopback address.
@@ -107,7 +107,7 @@ async fn https_proxy_tunnels_tls_inside_tls() {
         let probe = probe(json!({ "http": { "url": "https://shop.invalid/", "connect_to": address.to_string(),
             "proxy": format!("https://{}", proxy.address), "proxy_headers": { "proxy-authorization": token },
             "ca_file": ca_file, "insecure_skip_verify": true } }));
-        let observation = attempt(&*probe, LONG_TIMEOUT).await;
+        let observation = run_attempt(&*probe, LONG_TIMEOUT).await;
         assert_eq!(observation.health(), health, "{token}: {observation:?}");
     }
 }
@@ -127,6 +127,6 @@ async fn silence_is_the_targets_only_if_the_proxy_responds_to_others() {
         let http = json!({ "http": { "url": "http://shop.invalid/", "proxy": format!("http://{}", proxy.address) } });
         let timeout = Duration::from_secs(1);
         let probe = serde_json::from_value::<ProbeKind>(http).unwrap().build(&ProbeContext { timeout, ..context() });
-        assert_observed(&attempt(&*probe.unwrap(), timeout + SHORT_TIMEOUT).await, health, kind);
+        assert_observed(&run_attempt(&*probe.unwrap(), timeout + SHORT_TIMEOUT).await, health, kind);
     }
 }

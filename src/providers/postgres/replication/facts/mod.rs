@@ -9,19 +9,19 @@ mod row;
 pub(crate) mod standby;
 
 use crate::sdk::prober::classify::ProbeError;
-use kernel::model::{CauseKind, Facts, Role};
+use kernel::model::{CauseKind, ProbeFacts, Role};
 
 /// Reads only the role, for servers that have no WAL positions.
 pub(crate) const ROLE_QUERY: &str = "SELECT pg_is_in_recovery()";
 
 /// Parses the result of `pg_is_in_recovery()` into facts that contain only the role.
-pub(crate) fn parse_role(recovery: Option<&str>) -> Result<Facts, ProbeError> {
+pub(crate) fn parse_role(recovery: Option<&str>) -> Result<ProbeFacts, ProbeError> {
     let role = match recovery {
         Some("t") => Role::Replica,
         Some("f") => Role::Primary,
         _ => return Err(ProbeError::target(CauseKind::Protocol, "pg_is_in_recovery() gave neither true nor false")),
     };
-    Ok(Facts { role: Some(role), ..Facts::default() })
+    Ok(ProbeFacts { role: Some(role), ..ProbeFacts::default() })
 }
 
 /// Fuzzing entry point: parses lines of `COLUMN=VALUE` as the row of each query.

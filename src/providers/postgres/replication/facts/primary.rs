@@ -6,7 +6,7 @@ use super::row::{Row, common_columns, limits, parse_snapshot, seconds, wall_time
 use crate::postgres::replication::synchronous::{FENCE_NAME, LEAVING, quorum_size};
 use crate::postgres::replication::timeline::{is_shortfall, parse_position};
 use crate::postgres::replication::wal_senders::{WalSender, WalSenderCache};
-use kernel::model::{Facts, Role};
+use kernel::model::{ProbeFacts, Role};
 
 /// A user without `pg_read_all_stats`, which is part of `pg_monitor`, gets a null state for each sender.
 const SENDER_STATES: &str =
@@ -73,7 +73,7 @@ pub(crate) fn query(extras: Extras) -> String {
 }
 
 /// Leaves `cluster` unset.
-pub(crate) fn facts(row: Row<'_>, cache: &WalSenderCache) -> Facts {
+pub(crate) fn facts(row: Row<'_>, cache: &WalSenderCache) -> ProbeFacts {
     let position = |column| row(column).and_then(parse_position);
     // A primary that was promoted since it started still reports how far it had received and replayed. One that only
     // recovered from a crash has also replayed, but has received nothing.
@@ -81,7 +81,7 @@ pub(crate) fn facts(row: Row<'_>, cache: &WalSenderCache) -> Facts {
     let snapshot = row("snapshot").and_then(parse_snapshot);
     let timeline = row("file").and_then(|name| u32::from_str_radix(name.get(..8)?, 16).ok());
     let longest_wait = seconds(row, "longest_wait").filter(|_| row("standby_names") != Some(FENCE_NAME));
-    let mut facts = Facts {
+    let mut facts = ProbeFacts {
         role: Some(Role::Primary),
         offset: position("position"),
         transaction: snapshot.map(|(next, _)| next),
@@ -94,7 +94,7 @@ pub(crate) fn facts(row: Row<'_>, cache: &WalSenderCache) -> Facts {
         read_only: row("read_only").map(|setting| setting == "on"),
         commits_hang: longest_wait.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()),
         limits: limits(row),
-        ..Facts::default()
+        ..ProbeFacts::default()
     };
     let senders: Option<Vec<WalSender>> = row("senders").and_then(|text| serde_json::from_str(text).ok());
     // Without the permission, `false` would say nothing about the standbys.
@@ -145,7 +145,7 @@ mod tests {
         assert!(query(extras).starts_with("WITH followers AS"));
     }
 
-    fn facts_of(columns: &[(&str, &str)]) -> Facts {
+    fn facts_of(columns: &[(&str, &str)]) -> ProbeFacts {
         let row = |name: &str| columns.iter().find(|(column, _)| *column == name).map(|(_, value)| *value);
         facts(&row, &WalSenderCache::default())
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::row::{Row, common_columns, limits, parse_snapshot, seconds, wall_time};
 use crate::postgres::replication::timeline::parse_position;
-use kernel::model::{Facts, Follower, Lag, Role};
+use kernel::model::{Follower, Lag, ProbeFacts, Role};
 
 /// Selects the name under which a standby streams. `conninfo` has the form `name=value`, without quotes. After a change
 /// of timeline it may be `primary_conninfo` as written instead, password included, so it stays on the server.
@@ -42,7 +42,7 @@ pub(crate) fn query() -> String {
 }
 
 /// Leaves `cluster` unset. `name` is the result of [`NAME_QUERY`].
-pub(crate) fn facts(row: Row<'_>, name: Option<String>) -> Facts {
+pub(crate) fn facts(row: Row<'_>, name: Option<String>) -> ProbeFacts {
     let position = |column| row(column).and_then(parse_position);
     let age = |column| Some(seconds(row, "now")? - seconds(row, column)?);
     let (replayed, replay_age) = (position("replayed"), age("has_all_until"));
@@ -50,7 +50,7 @@ pub(crate) fn facts(row: Row<'_>, name: Option<String>) -> Facts {
     let silence = age("last_message").filter(|_| row("status") == Some("streaming"));
     let follower = Follower { name, slot: row("slot_name").map(str::to_owned) };
     let source: Vec<&str> = [row("sender_host"), row("sender_port")].into_iter().flatten().collect();
-    let mut facts = Facts {
+    let mut facts = ProbeFacts {
         role: Some(Role::Replica),
         streaming: is_streaming(row, silence),
         offset: stored,
@@ -62,7 +62,7 @@ pub(crate) fn facts(row: Row<'_>, name: Option<String>) -> Facts {
         source: Some(source.join(":")).filter(|source| !source.is_empty()),
         last_message: silence.and_then(message_age),
         to_replay: lag_between(stored, replayed, replay_age).filter(|lag| lag.bytes > Some(0)),
-        ..Facts::default()
+        ..ProbeFacts::default()
     };
     // While the standby is not streaming, it cannot know how much it has not received.
     if facts.streaming == Some(true) {
@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     /// Returns the facts of a standby that has received 100 bytes. `changes` replace the columns of an idle one.
-    fn standby(changes: &[(&str, Option<&str>)]) -> Facts {
+    fn standby(changes: &[(&str, Option<&str>)]) -> ProbeFacts {
         let idle = [
             ("received", "0/64"),
             ("replayed", "0/64"),

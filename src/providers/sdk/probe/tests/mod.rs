@@ -16,9 +16,9 @@ pub(crate) use tokio::net::{TcpListener, TcpStream};
 pub(crate) use tokio_util::task::AbortOnDropHandle;
 
 pub(crate) use crate::ProbeKind;
-pub(crate) use crate::sdk::prober::{ProbeClients, ProbeContext, attempt};
+pub(crate) use crate::sdk::prober::{ProbeClients, ProbeContext, run_attempt};
 pub(crate) use crate::sdk::traits::AnyProbe;
-pub(crate) use kernel::model::{CauseKind, Health, Observation};
+pub(crate) use kernel::model::{CauseKind, Health, ProbeObservation};
 
 /// A timeout that suffices on a loaded machine. Passing tests never wait for it.
 pub(crate) const LONG_TIMEOUT: Duration = Duration::from_secs(10);
@@ -42,7 +42,7 @@ pub(crate) fn build_error(kind: serde_json::Value) -> String {
 }
 
 #[track_caller]
-pub(crate) fn assert_observed(observation: &Observation, health: Health, kind: CauseKind) {
+pub(crate) fn assert_observed(observation: &ProbeObservation, health: Health, kind: CauseKind) {
     let cause = observation.cause().map(|cause| cause.kind);
     assert_eq!((observation.health(), cause), (health, Some(kind)), "{observation:?}");
 }

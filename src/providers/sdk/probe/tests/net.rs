@@ -20,17 +20,17 @@ async fn nxdomain_is_down_and_resolver_failure_is_unknown() {
     let (server, _tasks) = start_dns_server().await;
     let context = context_with_resolver(server);
     for probe in probes_for(&context, "nobody.example", 1) {
-        assert_observed(&attempt(&*probe, LONG_TIMEOUT).await, Health::Down, CauseKind::NameNotFound);
+        assert_observed(&run_attempt(&*probe, LONG_TIMEOUT).await, Health::Down, CauseKind::NameNotFound);
     }
     for probe in probes_for(&context, "failing.example", 1) {
-        assert_observed(&attempt(&*probe, LONG_TIMEOUT).await, Health::Unknown, CauseKind::LocalResolver);
+        assert_observed(&run_attempt(&*probe, LONG_TIMEOUT).await, Health::Unknown, CauseKind::LocalResolver);
     }
     for probe in probes_for(&context, "silent.example", 1) {
-        assert_observed(&attempt(&*probe, SHORT_TIMEOUT).await, Health::Unknown, CauseKind::LocalResolver);
+        assert_observed(&run_attempt(&*probe, SHORT_TIMEOUT).await, Health::Unknown, CauseKind::LocalResolver);
     }
     let dead = context_with_resolver(closed_port().await);
     for probe in probes_for(&dead, "up.example", 1) {
-        assert_observed(&attempt(&*probe, SHORT_TIMEOUT).await, Health::Unknown, CauseKind::LocalResolver);
+        assert_observed(&run_attempt(&*probe, SHORT_TIMEOUT).await, Health::Unknown, CauseKind::LocalResolver);
     }
 }
 
@@ -42,7 +42,7 @@ async fn cname_loop_and_wrong_family_fail_promptly() {
     let started = std::time::Instant::now();
     for name in ["loop.example", "crossed.example"] {
         for probe in probes_for(&context, name, 1) {
-            let observation = attempt(&*probe, LONG_TIMEOUT).await;
+            let observation = run_attempt(&*probe, LONG_TIMEOUT).await;
             println!("{name}: {observation:?}");
             let kind = observation.cause().map(|cause| cause.kind);
             let expected_kinds = [CauseKind::NameNotFound, CauseKind::LocalResolver, CauseKind::ConnectionRefused];
@@ -60,7 +60,7 @@ async fn literal_addresses_need_no_resolver() {
     let server = Server::with_response("HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await;
     let dead = context_with_resolver(closed_port().await);
     for probe in probes_for(&dead, "127.0.0.1", server.address.port()) {
-        assert_eq!(attempt(&*probe, LONG_TIMEOUT).await.health(), Health::Up);
+        assert_eq!(run_attempt(&*probe, LONG_TIMEOUT).await.health(), Health::Up);
     }
 }
 
@@ -78,16 +78,16 @@ async fn unreachable_databases_are_down_without_leaking_secrets() {
         let probe_on =
             |port: u16| probe(json!({ kind: { "url": format!("{scheme}://u:hunter2@127.0.0.1:{port}/0") } }));
         let observation = [
-            (attempt(&*probe_on(port), LONG_TIMEOUT).await, CauseKind::ConnectionRefused),
-            (attempt(&*probe_on(silent.address.port()), SHORT_TIMEOUT).await, CauseKind::Timeout),
-            (attempt(&*probe_on(hangup.address.port()), LONG_TIMEOUT).await, CauseKind::ConnectionReset),
+            (run_attempt(&*probe_on(port), LONG_TIMEOUT).await, CauseKind::ConnectionRefused),
+            (run_attempt(&*probe_on(silent.address.port()), SHORT_TIMEOUT).await, CauseKind::Timeout),
+            (run_attempt(&*probe_on(hangup.address.port()), LONG_TIMEOUT).await, CauseKind::ConnectionReset),
         ];
         for (observation, kind) in observation {
             assert_observed(&observation, Health::Down, kind);
             assert!(!format!("{observation:?}").contains("hunter2"));
         }
         let missing = probe(json!({ kind: { "url": { "env": "FAILOVERD_TEST_NOT_SET" } } }));
-        assert_observed(&attempt(&*missing, LONG_TIMEOUT).await, Health::Unknown, CauseKind::LocalCredentials);
+        assert_observed(&run_attempt(&*missing, LONG_TIMEOUT).await, Health::Unknown, CauseKind::LocalCredentials);
         let reason = build_error(json!({ kind: { "url": "http://u:hunter2@h" } }));
         assert!(reason.starts_with("url:") && !reason.contains("hunter2"), "{reason}");
     }
@@ -135,7 +135,7 @@ async fn latency_excludes_name_resolution() {
     .unwrap();
     let probe = ProbeKind::Http(http).build(&context).unwrap();
     let started = std::time::Instant::now();
-    let observation = attempt(&*probe, LONG_TIMEOUT).await;
+    let observation = run_attempt(&*probe, LONG_TIMEOUT).await;
     assert!(started.elapsed() > Duration::from_millis(300), "the resolver was quick: {:?}", started.elapsed());
     assert_eq!(observation.health(), Health::Up, "{observation:?}");
 }
@@ -157,7 +157,7 @@ async fn missing_address_family_is_unknown_and_missing_name_is_down() {
     {
         let tcp = json!({ "tcp": { "address": format!("{host}:1"), "ip_family": "ipv6" } });
         let probe = serde_json::from_value::<ProbeKind>(tcp).unwrap().build(&context).unwrap();
-        assert_observed(&attempt(&*probe, LONG_TIMEOUT).await, health, CauseKind::NameNotFound);
+        assert_observed(&run_attempt(&*probe, LONG_TIMEOUT).await, health, CauseKind::NameNotFound);
     }
 }
 

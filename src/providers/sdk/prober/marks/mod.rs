@@ -20,8 +20,8 @@ use self::peers::Peers;
 use crate::sdk::failure::{Failure, FailureKind};
 use crate::sdk::hex::sha256_prefix;
 use crate::sdk::sync::lock;
-use crate::sdk::traits::{AnyProbe, Probe};
-use kernel::model::Observation;
+use crate::sdk::traits::{AnyProbe, Prober};
+use kernel::model::ProbeObservation;
 
 pub(crate) use mark::{MARK_PREFIX, Mark};
 
@@ -186,17 +186,17 @@ impl MarkingProbe {
     }
 }
 
-impl Probe for MarkingProbe {
-    async fn attempt(&self) -> Observation {
+impl Prober for MarkingProbe {
+    async fn attempt(&self) -> ProbeObservation {
         // An attempt that fails or is cancelled ends the series.
         let since = lock(&self.answering_since).take().unwrap_or_else(Instant::now);
-        let mut observation = AnyProbe::attempt(&*self.probe).await;
-        if let Observation::Up { facts: Some(facts), .. } | Observation::Down { facts: Some(facts), .. } =
+        let mut observation = self.probe.attempt_typed().await;
+        if let ProbeObservation::Up { facts: Some(facts), .. } | ProbeObservation::Down { facts: Some(facts), .. } =
             &mut observation
         {
             *lock(&self.answering_since) = Some(since);
             self.identity.send_replace(Some(facts.identity().unwrap_or_default().to_owned()));
-            self.other_daemons(since).iter().for_each(|name| facts.add_other_daemon(name));
+            facts.other_daemons.extend(self.other_daemons(since));
         }
         observation
     }

@@ -1,0 +1,32 @@
+//! What the executor and an action share during one call.
+
+use std::sync::Mutex;
+use std::time::Instant;
+
+use crate::sdk::sync::lock;
+use kernel::model::Blocker;
+
+/// The part of an action's context that can grow. The results of an action hold only text, and the engine must not
+/// decide from a text that may quote a server.
+#[derive(Debug)]
+#[doc(hidden)]
+pub struct CallState {
+    pub(super) started: Instant,
+    blocker: Mutex<Option<Blocker>>,
+}
+
+#[doc(hidden)]
+impl CallState {
+    pub fn start() -> Self {
+        Self { started: Instant::now(), blocker: Mutex::default() }
+    }
+
+    pub(super) fn set_blocker(&self, blocker: Blocker) {
+        *lock(&self.blocker) = Some(blocker);
+    }
+
+    /// Returns what the action has reported since the last time that this was called.
+    pub fn take_blocker(&self) -> Option<Blocker> {
+        lock(&self.blocker).take()
+    }
+}
