@@ -359,7 +359,8 @@ fn each_mutation_is_detected() {
     for results in parallel(Mutation::ALL.len() as u64, |index| {
         let (mutation, promises) = Mutation::ALL[index as usize];
         let mut detection: Option<(u64, Violation)> = None;
-        for seed in 0..SEEDS_FOR_MUTATION {
+        let first = mutation.first_seed();
+        for seed in (first..SEEDS_FOR_MUTATION).chain(0..first) {
             if !mutation.applies_to(&setup::case(seed)) {
                 continue;
             }

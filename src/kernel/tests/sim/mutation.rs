@@ -86,6 +86,15 @@ impl Mutation {
         (Self::RestoreUndetected, &["S1"]),
     ];
 
+    /// Returns the seed at which the search begins. It wraps around, so a number that is out of date only costs time.
+    pub fn first_seed(self) -> u64 {
+        match self {
+            // Few histories reach the limit, and the search from 0 takes minutes. The test prints the seed that it finds.
+            Self::NoLimit => 9417,
+            _ => 0,
+        }
+    }
+
     /// Returns true if the mutation can have an effect in this case. Other cases are not run.
     pub fn applies_to(self, case: &Case) -> bool {
         match self {

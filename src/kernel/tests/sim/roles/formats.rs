@@ -50,10 +50,10 @@ fn same_faults_have_the_same_consequences_before_during_and_after_an_upgrade() {
         assert!(!new.records.iter().any(is_invented_stop), "seed {seed}");
 
         let stored: Vec<JournalRecord> =
-            serde_json::from_str(&serde_json::to_string(&upgraded.records).unwrap()).unwrap();
+            serde_json::from_slice(&serde_json::to_vec(&upgraded.records).unwrap()).unwrap();
         let ledger = Ledger::from_records(&stored).unwrap();
         assert!(ledger == *upgraded.ledger(), "seed {seed}: the journal replays to another state");
-        let snapshot: Ledger = serde_json::from_str(&serde_json::to_string(&ledger).unwrap()).unwrap();
+        let snapshot: Ledger = serde_json::from_slice(&serde_json::to_vec(&ledger).unwrap()).unwrap();
         assert!(snapshot == ledger, "seed {seed}: the snapshot holds another state");
 
         let is_typed: Vec<bool> = stored.iter().map(|record| record.format() == JournalFormat::Typed).collect();

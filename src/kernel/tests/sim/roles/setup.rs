@@ -270,7 +270,7 @@ impl Setup {
         }
         if self.is_renamed {
             let json = serde_json::to_string(&settings).expect("JSON");
-            settings = serde_json::from_str(&self.rename(&json)).expect("the same");
+            settings = serde_json::from_slice(self.rename(&json).as_bytes()).expect("the same");
         }
         if self.has_database { settings } else { without_database(settings) }
     }
