@@ -3,7 +3,7 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help build test test-long test-offline build-tests check-long-requirements lint sim mutants faults chaos fuzz packages from-source demo screenshots bench bench-detect bench-runtime bench-cost clean
+.PHONY: help build test test-long test-offline test-simulator build-tests check-long-requirements lint sim mutants faults chaos fuzz packages from-source demo screenshots bench bench-detect bench-runtime bench-cost clean
 export PATH := $(PATH):$(HOME)/.cargo/bin
 # Property tests try the same cases each time; another number tries others.
 export PROPTEST_RNG_SEED ?= 1
@@ -66,24 +66,30 @@ check-long-requirements:
 build-tests:
 	$(call phase,lint and build,$(HUGE_PAGES) $(LINTED) cargo build $(CARGO_FLAGS) --all-targets)
 
-# What does not depend on time gets the CPU time that the tests on servers leave.
+# What does not depend on time gets the CPU time that the tests on servers leave, and the simulator what is left then.
+# The demo is the only build without the optional providers. It replaces the binary, so it waits for all that use that.
 define side_by_side
-@log=$$(mktemp); set -m; nice -n 19 $(MAKE) test-offline >"$$log" 2>&1 & offline=$$!; set +m; \
-trap 'kill -- -$$offline 2>/dev/null || true; rm -f "$$log"' EXIT; failed=0; \
+@logs=$$(mktemp -d); set -m; \
+nice -n 10 $(MAKE) test-offline >"$$logs/offline" 2>&1 & offline=$$!; \
+nice -n 19 $(MAKE) test-simulator >"$$logs/simulator" 2>&1 & simulator=$$!; set +m; \
+trap 'kill -- -$$offline -$$simulator 2>/dev/null || true; rm -r "$$logs"' EXIT; failed=0; \
 $(NEXTEST) --test-threads $(THREADS) -- $(ROUND_TRIPS:%=--skip %) || failed=$$?; \
-$(TARGET)/debug/examples/demo || failed=$$?; \
-wait $$offline || failed=$$?; cat "$$log"; exit $$failed
+wait $$offline || failed=$$?; cat "$$logs/offline"; \
+$(MAKE) demo || failed=$$?; \
+wait $$simulator || failed=$$?; cat "$$logs/simulator"; \
+$(MAKE) build-tests; exit $$failed
 endef
 
 test-offline:
 	$(call phase,format,cargo fmt --all --check)
 	$(call phase,scripts,tests/lint/run.sh)
 	$(call phase,dependencies,tests/deny.sh)
-	$(call phase,without the optional providers,$(HUGE_PAGES) RUSTC_WORKSPACE_WRAPPER='$(CURDIR)/tests/lint/check-only.sh' \
-		cargo build --locked --no-default-features --bin failoverd --example demo)
 	$(call phase,documentation,$(CARGO_TEST) --doc)
 	$(call phase,slow tests,$(CARGO_TEST) --lib --test engine -- $(SLOW))
-	$(call phase,simulator and runbooks,export SIM_FULL=1; $(CARGO_TEST) --test model --test runbooks --test sim)
+	$(call phase,runbooks,$(CARGO_TEST) --test runbooks)
+
+test-simulator:
+	$(call phase,simulator,export SIM_FULL=1; $(CARGO_TEST) --test model --test sim)
 
 # It builds the kernel alone, which spares the dependencies of the other crates.
 sim: ## Seeds of faults against the real engine in virtual time: SEEDS=10000, on from FROM=0, or one with its trace: SEED=17

@@ -9,6 +9,10 @@ if [[ $crate == sim || ($crate == failoverd_kernel && " $* " != *" --test "*) ]]
   # Each further unit optimizes its own copy of the inline functions, which pays only if the units are kept.
   [[ " $* " == *" incremental="* ]] || set -- "$@" -C codegen-units=1
 fi
+# The tests start these programs thousands of times. At a fixed address they need no relocation, which is most of a start.
+if [[ $crate == it || ($crate == failoverd && " $* " == *" --crate-type bin "*) ]]; then
+  set -- "$@" -C relocation-model=static
+fi
 if clippy-driver --version >/dev/null 2>&1; then
   exec clippy-driver "$@"
 fi
