@@ -370,7 +370,7 @@ def getting_started(terminal: Terminal) -> None:
 
 def ci(terminal: Terminal) -> None:
     terminal.add_failoverd()
-    terminal.write("old.toml", blocks("rds", "toml")[0].replace('rpo = "10m"', 'rpo = "5m"'))
+    terminal.write("old.toml", blocks("rds", "toml")[0].replace('rpo = "15m"', 'rpo = "5m"'))
     terminal.run("git init -q repository; cd repository; cp ../old.toml failoverd.toml; git add .")
     terminal.run("git -c user.name=a -c user.email=a@shop.example commit -qm a; git tag origin/main")
     terminal.write("repository/failoverd.toml", blocks("rds", "toml")[0])
