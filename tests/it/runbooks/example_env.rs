@@ -322,7 +322,7 @@ impl ExampleEnv {
     async fn approve_once(&mut self, scenario: &str) -> Result<FinishedRun> {
         let client = self.client()?;
         let description = format!("the question of {scenario}");
-        eventually(TIMEOUT, &description, async || {
+        let incident = eventually(TIMEOUT, &description, async || {
             let status = client.status().await?;
             let view = status
                 .scenarios
@@ -335,10 +335,11 @@ impl ExampleEnv {
                 view.decision,
                 view.guards
             );
-            Ok(())
+            view.incident.clone().context("no incident")
         })
         .await?;
-        self.run_ok(&["approve", "--yes"]).await?;
+        // The parts of an outage fail one after another, so a narrower scenario may have asked too.
+        self.run_ok(&["approve", incident.as_str(), "--yes"]).await?;
         self.wait_for_next_run().await
     }
 

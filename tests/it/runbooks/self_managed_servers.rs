@@ -485,8 +485,8 @@ async fn everything_is_rebuilt_elsewhere() -> Result<()> {
         anyhow::Ok(TcpListener::bind(&balancer).await?)
     };
     let (finished, moved) = tokio::join!(firm.example.approve("infrastructure-lost"), moved);
-    let _balancer = moved?;
     let finished = finished?;
+    let _balancer = moved?;
     let mut others = vec![("db.dump", Skipped), ("db.restore", Skipped), ("db.fence", Failed)];
     // The run does not wait for these tasks, so it may finish before they are done.
     let open_tasks = ["integrations", "new-backup"];
