@@ -52,7 +52,7 @@ enum Mode<'a> {
 fn run(global: &Global, mode: Mode<'_>) -> Result<(), Failure> {
     #[cfg(feature = "crash-points")]
     if let Ok(name) = std::env::var("FAILOVERD_BREAKS_RULE") {
-        kernel::model::broken_rule::break_rule(&name)
+        kernel::model::sabotage::cause_in_process(&name)
             .map_err(|error| Failure::new(Exit::Usage, "usage", format!("FAILOVERD_BREAKS_RULE: {error}")))?;
     }
     let user = Some(rustix::process::geteuid().as_raw());

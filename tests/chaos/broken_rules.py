@@ -2,13 +2,16 @@
 
 from layout import Layout
 
-# The keys are the values of FAILOVERD_BREAKS_RULE: see src/kernel/model/broken_rule.rs.
+# The keys are the values of FAILOVERD_BREAKS_RULE: see `Harm` in src/kernel/model/sabotage.rs.
 HISTORIES = {
-    "serving-side": (Layout(), ["move by hand to west"]),
-    "router-first": (Layout(), ["silent router", "bad-health-page shop east"]),
-    "move-helps": (Layout(), ["bad-release shop west", "bad-health-page shop east", "reload"]),
-    "rpo": (Layout(), ["cut-database east west", "bad-health-page shop east"]),
-    "unknown": (Layout(), ["known test in west", "kill-daemon control for 3 s", "bad-health-page shop east"]),
-    "answer-lapses": (Layout(mode="approve", denies=True), ["bad-health-page shop east", "lose east"]),
-    "operator-wins": (Layout(regions=3), ["switchover shop --to west", "choose north at before_promotion"]),
+    "serving-side-ignored": (Layout(), ["move by hand to west"]),
+    "router-unproved": (Layout(), ["silent router", "bad-health-page shop east"]),
+    "same-fault-ignored": (Layout(), ["bad-release shop west", "bad-health-page shop east", "reload"]),
+    "rpo-ignored": (Layout(), ["cut-database east west", "bad-health-page shop east"]),
+    "unknown-loss-ignored": (
+        Layout(),
+        ["known test in west", "kill-daemon control for 3 s", "bad-health-page shop east"],
+    ),
+    "answer-never-lapses": (Layout(mode="approve", denies=True), ["bad-health-page shop east", "lose east"]),
+    "operator-ignored": (Layout(regions=3), ["switchover shop --to west", "choose north at before_promotion"]),
 }

@@ -4,8 +4,6 @@
 //! the engine uses. Contains no I/O, decisions or configuration parsing, and imports no other module of this crate.
 
 pub mod access;
-#[doc(hidden)]
-pub mod broken_rule;
 pub mod detection;
 mod entry;
 pub mod execution;

@@ -1,7 +1,7 @@
 //! Deliberate bugs that can be injected into the engine to test the simulator, which must detect each one.
 //!
 //! They exist only with the cargo feature `sabotage`, which release builds reject. None is active until a test enables
-//! it for its thread.
+//! it for its thread. With the feature `broken-rules`, the chaos runner can cause a [`Harm`] in a whole daemon.
 
 /// A bug that can be injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +64,8 @@ impl Sabotage {
 }
 
 /// A bug that makes the daemon harm a service that works.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
+#[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 #[doc(hidden)]
 pub enum Harm {
@@ -88,6 +89,20 @@ pub enum Harm {
     AdmitsEverything,
     /// A command's records are committed without validation.
     CommandsUnchecked,
+    /// Both [`Self::StoredStateFences`] and [`Self::TrafficIgnored`].
+    ServingSideIgnored,
+    /// The clients' side is fenced before the router is proved.
+    RouterUnproved,
+    /// A service moves to a standby that shows the same fault.
+    SameFaultIgnored,
+    /// Writes beyond the RPO are given up without a person.
+    RpoIgnored,
+    /// A loss that is unknown counts as none.
+    UnknownLossIgnored,
+    /// An answer still counts when the outage gets worse.
+    AnswerNeverLapses,
+    /// An operator's choice does not replace a run.
+    OperatorIgnored,
 }
 
 // The tests are compiled by clippy, and no release is.
@@ -143,12 +158,21 @@ pub fn cause_only(harm: Option<Harm>) {
     CAUSED.set(harm);
 }
 
-#[cfg(feature = "sabotage")]
-pub(crate) fn is_caused(harm: Harm) -> bool {
-    CAUSED.get() == Some(harm)
+static CAUSED_IN_PROCESS: std::sync::OnceLock<Harm> = std::sync::OnceLock::new();
+
+/// Enables the harm of this name on all threads, until the process ends.
+#[cfg(feature = "broken-rules")]
+#[doc(hidden)]
+pub fn cause_in_process(name: &str) -> Result<(), serde_json::Error> {
+    let harm = serde_json::from_value(name.into())?;
+    CAUSED_IN_PROCESS.get_or_init(|| harm);
+    Ok(())
 }
 
-#[cfg(not(feature = "sabotage"))]
-pub(crate) const fn is_caused(_: Harm) -> bool {
-    false
+pub(crate) fn is_caused(harm: Harm) -> bool {
+    #[cfg(feature = "sabotage")]
+    if CAUSED.get() == Some(harm) {
+        return true;
+    }
+    cfg!(feature = "broken-rules") && CAUSED_IN_PROCESS.get() == Some(&harm)
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
-use crate::model::broken_rule::Rule;
 use crate::model::execution::reference::Reference;
+use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{ActionSpec, AdjustmentKind, EffectKind, HumanDuration, OnError, Plan, Step, StepName, Terms, Work};
 use crate::plan::ancestors;
 use crate::plan::moves::{effect, steps_before};
@@ -32,7 +32,7 @@ pub(crate) fn is_router_check(step: &Step) -> bool {
 
 /// Returns a check for each router that the move needs after its promotion, and that `needs_proof`.
 pub(crate) fn router_checks(plan: &Plan, needs_proof: impl Fn(&ActionSpec) -> bool) -> Vec<Step> {
-    if Rule::RouterFirst.is_broken() {
+    if is_caused(Harm::RouterUnproved) {
         return Vec::new();
     }
     let drains = steps_before(plan, EffectKind::Promote);

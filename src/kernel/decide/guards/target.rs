@@ -4,9 +4,8 @@ use crate::decide::approval::authorization::{current_authorization, is_approved_
 use crate::decide::guards::guard::{Guard, GuardContext};
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::lineage::UnknownLoss;
-use crate::model::broken_rule::Rule;
 use crate::model::response::guard_name::GuardName;
-use crate::model::sabotage::{Sabotage, is_broken};
+use crate::model::sabotage::{Harm, Sabotage, is_broken, is_caused};
 use crate::model::{Condition, Hold, HumanDuration, LossShown, MonoTime, ScenarioSettings, Truth};
 use crate::plan::application::required_application;
 
@@ -63,7 +62,7 @@ pub(crate) fn fitness_guards(
     let vetoed = scenario.unless.iter().find(|veto| truth(veto) != Truth::False);
     let vetoed = vetoed.map(|veto| Hold::Vetoed { condition: veto.to_string() });
     let is_waived = |requirement: &Condition| {
-        (application == StandbyApplication::Waived || Rule::MoveHelps.is_broken())
+        (application == StandbyApplication::Waived || is_caused(Harm::SameFaultIgnored))
             && required_application(inputs.settings, scenario, requirement).is_some()
     };
     let unhealthy =

@@ -12,7 +12,7 @@ use crate::detect::detector::Detector;
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::lineage::{UnknownLoss, check_lineage, same_cluster};
 use crate::detect::replication::unseen;
-use crate::model::broken_rule::Rule;
+use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{
     ExpectedState, Health, HumanDuration, Lag, LossShown, MonoTime, PredictedLoss, ProbeName, ReplicationPair, Role,
     ScenarioSettings, Writes,
@@ -188,8 +188,8 @@ impl Monitor {
         let mut worst: Option<(HumanDuration, ProbeName)> = None;
         for pair in &scenario.replication {
             let loss = match self.pair_loss(scenario, pair, now) {
-                Ok(_) if Rule::Rpo.is_broken() => continue,
-                Err(_) if Rule::Unknown.is_broken() => continue,
+                Ok(_) if is_caused(Harm::RpoIgnored) => continue,
+                Err(_) if is_caused(Harm::UnknownLossIgnored) => continue,
                 loss => loss.map_err(|unknown| self.unless_restored(scenario, unknown))?,
             };
             if worst.as_ref().is_none_or(|(worst_loss, _)| worst_loss.get() < loss) {

@@ -7,9 +7,8 @@ use crate::decide::replication::loss::{Comparison, compare_primaries};
 use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::{UnknownLoss, may_have_returned_with_less, same_cluster};
 use crate::journal::state::run::RunLedger;
-use crate::model::broken_rule::Rule;
 use crate::model::indexes::StepIndex;
-use crate::model::sabotage::{Sabotage, is_broken};
+use crate::model::sabotage::{Harm, Sabotage, is_broken, is_caused};
 use crate::model::{
     Condition, EffectKind, ExpectedState, Gate, Health, Hold, MonoTime, ProbeName, ReplicationEvidence,
     ReplicationPair, Role, RunKind, StopReason, Subject, Truth, WallTime,
@@ -116,8 +115,9 @@ impl RunGuards<'_> {
 
     /// True if an operator started the run and accepted an unknown loss.
     fn accepts_unknown(&self) -> bool {
-        let is_allowed =
-            self.run.purpose.allowed_loss().is_some() || Rule::Rpo.is_broken() || Rule::Unknown.is_broken();
+        let is_allowed = self.run.purpose.allowed_loss().is_some()
+            || is_caused(Harm::RpoIgnored)
+            || is_caused(Harm::UnknownLossIgnored);
         is_allowed && self.run.predicted_loss.is_none()
     }
 

@@ -14,7 +14,6 @@ use crate::decide::regions::parts::scenario_of_run;
 use crate::decide::regions::stored::Direction;
 use crate::detect::detector::Detector;
 use crate::journal::state::run::{RunLedger, StepState};
-use crate::model::broken_rule::Rule;
 use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Harm, Sabotage, is_broken, is_caused};
 use crate::model::{
@@ -267,7 +266,7 @@ impl<'a> RunGuards<'a> {
         }
         let started = self.now.mono_of(self.run.started).minus(probe.settings.interval.get().saturating_mul(2));
         let was_overruled = self.run.purpose != Purpose::Automatic && probe.last_up < Some(started);
-        self.run.has_begun_move() || was_overruled || Rule::MoveHelps.is_broken()
+        self.run.has_begun_move() || was_overruled || is_caused(Harm::SameFaultIgnored)
     }
 
     /// Returns the conditions that the target side must meet. For a failback, the scenario's probes in the home region

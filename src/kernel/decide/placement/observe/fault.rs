@@ -19,8 +19,8 @@ use crate::detect::detector::Detector;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
-use crate::model::broken_rule::Rule;
 use crate::model::indexes::{ScenarioIndex, StepIndex};
+use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{
     Applied, Arguments, EffectKind, Health, MonoTime, Now, Plan, Role, ScenarioSettings, Truth, Verdict,
 };
@@ -78,7 +78,7 @@ fn is_streaming(standby: &Detector) -> bool {
 
 /// True if the standby's application passes its health check, or else the check that the active region fails.
 fn is_standby_healthy(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
-    if Rule::MoveHelps.is_broken() {
+    if is_caused(Harm::SameFaultIgnored) {
         return true;
     }
     let probes = application_probes(inputs.settings, direction.scenario);

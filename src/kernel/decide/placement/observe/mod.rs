@@ -37,7 +37,6 @@ use crate::decide::placement::situation::{
 use crate::decide::policy::{plan_duration, time_to_decide};
 use crate::decide::regions::stored::{Direction, active_directions, open_incident, placement};
 use crate::detect::replication::unseen;
-use crate::model::broken_rule::Rule;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{Now, RegionName, ServiceName, Settings, Truth};
 
@@ -121,7 +120,7 @@ pub(crate) fn assess<'a>(
         is_in_window: blocking_window(inputs, directions[0].scenario).is_some(),
         unit_moves_to: awaited.map(|position| RegionId(position + 1)),
     };
-    if is_caused(Harm::StoredStateFences) || Rule::ServingSide.is_broken() {
+    if is_caused(Harm::StoredStateFences) || is_caused(Harm::ServingSideIgnored) {
         trust_stored_state(&mut situation);
     }
     let mut assessment = Assessment { situation, directions, measurements };

@@ -14,7 +14,6 @@ use crate::decide::regions::stored::{Direction, last_run_end};
 use crate::decide::replication::returned::has_returned_during;
 use crate::detect::detector::Detector;
 use crate::journal::state::run::{RunLedger, StepState};
-use crate::model::broken_rule::Rule;
 use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{
@@ -65,7 +64,7 @@ pub(super) fn router(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>])
         Observed::new(inputs, now, *direction).is_router_silent()
             || run.is_some_and(|run| Watch { inputs, now, direction: *direction, run }.router_failing_for().is_some())
     };
-    if directions.iter().any(has_failed) && !Rule::RouterFirst.is_broken() {
+    if directions.iter().any(has_failed) && !is_caused(Harm::RouterUnproved) {
         Router::Fails
     } else if directions.first().is_some_and(|first| Observed::new(inputs, now, *first).undeclared_target().is_some()) {
         Router::LeadsElsewhere

@@ -8,7 +8,6 @@ use crate::decide::regions::parts::promotions;
 use crate::decide::regions::stored::{Direction, last_run_end, placement};
 use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::check_lineage;
-use crate::model::broken_rule::Rule;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{CauseKind, Condition, Epoch, Health, MonoTime, Now, ProbeName, RegionName, Role};
 use crate::wording::placement::ForeignRecord;
@@ -74,7 +73,7 @@ impl<'a> Observed<'a> {
 
     fn traffic_probe(self, region: &RegionName) -> Option<&'a Detector> {
         let probe = placement(self.inputs.settings, self.direction.service())?.traffic_probes.get(region)?;
-        if is_caused(Harm::TrafficIgnored) || Rule::ServingSide.is_broken() {
+        if is_caused(Harm::TrafficIgnored) || is_caused(Harm::ServingSideIgnored) {
             return None;
         }
         self.inputs.monitor.detector(probe)

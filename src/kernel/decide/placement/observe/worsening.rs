@@ -6,7 +6,7 @@ use crate::detect::detector::Detector;
 use crate::journal::queries::has_active_run;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
-use crate::model::broken_rule::Rule;
+use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{Health, Hold, Now, PolicyDecision, ProbeName, RunResult};
 
 /// True if the incident's failover was denied or aborted, so that no run starts for it by itself.
@@ -64,7 +64,7 @@ pub(crate) fn track_working_parts(cx: &mut DecideContext<'_>, now: Now, directio
 
 /// Returns those of the listed parts that are down now.
 pub(crate) fn new_faults(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>]) -> Vec<ProbeName> {
-    if Rule::AnswerLapses.is_broken() {
+    if is_caused(Harm::AnswerNeverLapses) {
         return Vec::new();
     }
     let known = directions.first().and_then(|first| inputs.decider.state(first.index).working_parts.as_ref());

@@ -14,7 +14,7 @@ use crate::engine::commands::access::two_person_rule::{collect_approval, plan_ch
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, OperatorCommand, Refusal};
 use crate::journal::writer::require_recorded;
-use crate::model::broken_rule::Rule;
+use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{AbortCause, HumanDuration, Now, Purpose, RegionName, RunId};
 use crate::model::{EffectKind, ProbeName, ServiceName, Settings};
 use crate::run::context::RunContext;
@@ -161,7 +161,7 @@ pub(crate) fn check_order(
     let replaced = inputs
         .ledger
         .active_run_of(service)
-        .filter(|_| !is_on_its_way && !Rule::OperatorWins.is_broken())
+        .filter(|_| !is_on_its_way && !is_caused(Harm::OperatorIgnored))
         .map(|run| run.id.clone());
     Ok(Order { replaced, missing })
 }
