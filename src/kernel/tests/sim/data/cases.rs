@@ -241,6 +241,22 @@ fn standby_on_diverged_timeline_is_not_promoted() {
     assert!(sim.latest_run("failover").is_none() && pages(&sim, NoticeKind::Holding)[0].contains("diverged"));
 }
 
+/// A known fault of the engine, found by seed 7267. It takes a second observation of the primary to show that the
+/// standby is ahead of it. Until then, a standby that has never streamed counts as having every write.
+#[test]
+fn known_fault_diverged_standby_is_promoted_just_after_a_restart() {
+    let mut world = World::new();
+    world.diverge_standby();
+    let mut sim = Simulation::new(Setup::default(), world);
+    sim.run_for(10);
+    sim.restart();
+    sim.run_for(1);
+    sim.world.set_region(EAST, false);
+    sim.run_for(30);
+    let broken = sim.violation.map(|violation| violation.promise);
+    assert_eq!(broken, Some("S17"), "if the fault is fixed, assert that no failover starts");
+}
+
 #[test]
 fn previously_detached_copy_gets_no_traffic() {
     let mut sim = failed_over(Setup { is_measured: false, ..Setup::default() });
