@@ -49,7 +49,7 @@ test: ## For each change: unit and kernel tests, 1,000 seeds, and round trips on
 	$(call phase,install,tests/fleet/install.sh test)
 	@$(MAKE) build-tests
 	$(call phase,tests,$(CARGO_TEST) --lib --test engine --test architecture -- --test-threads $(THREADS) $(SLOW:%=--skip %))
-	$(call phase,seeds,export SIM_SEEDS=1000; $(CARGO_TEST) --test sim -- seeds_hold pins::)
+	$(call phase,seeds,export SIM_SEEDS=1000; $(CARGO_TEST) --test sim -- seeds_hold transcripts:: stored::)
 	$(call phase,round trips,$(CARGO_TEST) --test it -- --test-threads $(THREADS) $(ROUND_TRIPS))
 
 test-long: check-long-requirements ## The rest of what CI runs: linters, the other servers, the whole simulator (as root)

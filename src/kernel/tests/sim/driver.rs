@@ -35,9 +35,6 @@ impl Sim {
         let Some(event) = self.mutation.mutate_event(event, in_precheck) else { return Ok(()) };
         let Some(engine) = &mut self.nodes[self.current].engine else { return Ok(()) };
         let effects = engine.process(now, event);
-        if let Some(digests) = &mut self.digests {
-            digests.record(&effects, || engine.checkpoint(now, "sim"));
-        }
         if is_command {
             self.check_command_journaled(&effects)?;
         }
@@ -140,6 +137,9 @@ impl Sim {
     /// Adds a record to the durable journal. The daemon may not know yet that it is durable.
     pub fn commit_record(&mut self, record: JournalRecord) -> Result<(), Violation> {
         self.trace.record(self.now, "journal", || format!("{:?}", record.entry));
+        if let Some(transcript) = &mut self.transcript {
+            transcript.add_record(self.now, &record);
+        }
         self.count_record(&record);
         self.ledger.apply_record(&record).map_err(|illegal| Violation::new("S12", illegal.to_string()))?;
         self.durable.push(record);
@@ -172,6 +172,9 @@ impl Sim {
             }
             EngineEffect::Notify(notice) => {
                 self.trace.record(self.now, "notice", || notice.subject.clone());
+                if let Some(transcript) = &mut self.transcript {
+                    transcript.add_notice(self.now, &notice);
+                }
                 self.nodes[self.current].checker.on_notice(&notice);
                 if notice.importance == Importance::Page {
                     self.follow_advice(&notice.subject);
@@ -204,6 +207,9 @@ impl Sim {
         let (dead_incarnation, name) = (node.incarnation, node.name);
         self.trace.count(cause);
         self.trace.record(self.now, cause, || format!("{name}, at record {}", self.durable.len()));
+        if let Some(transcript) = &mut self.transcript {
+            transcript.add_crash(self.now, name, cause);
+        }
         self.incarnations += 1;
         let node = &mut self.nodes[self.current];
         (node.incarnation, node.shell, node.frozen_until) = (self.incarnations, None, None);

@@ -33,7 +33,8 @@
 //! | L3 | not here: notifications are tested with real receivers (`tests/it`) |
 //!
 //! The simulator is itself tested by breaking the engine's surroundings (`mutation.rs`) and the engine itself
-//! (`sabotage.rs`, only with the `sabotage` feature). `pins.rs` compares the effects of fixed seeds with snapshots.
+//! (`sabotage.rs`, only with the `sabotage` feature). `transcripts.rs` compares a few seeds with snapshots, and
+//! `stored.rs` the stored bytes with samples.
 
 mod check;
 mod data;
@@ -46,7 +47,6 @@ mod model_check;
 mod mutation;
 mod node;
 mod operators;
-mod pins;
 mod probes;
 mod roles;
 #[cfg(feature = "sabotage")]
@@ -55,9 +55,11 @@ mod setup;
 mod sim;
 mod store;
 mod store_faults;
+mod stored;
 #[path = "../support/mod.rs"]
 mod support;
 mod trace;
+mod transcripts;
 mod votes;
 mod world;
 
@@ -90,7 +92,7 @@ fn is_full_run() -> bool {
     std::env::var_os("SIM_FULL").is_some()
 }
 
-/// Comes before a simulation's first ledger. A short run packs as a release does, so the pins cover both ways.
+/// Comes before a simulation's first ledger. A short run packs as a release does, so transcripts cover both ways.
 fn choose_packing() {
     #[cfg(feature = "sabotage")]
     if is_full_run() {

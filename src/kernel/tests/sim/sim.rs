@@ -15,6 +15,7 @@ use crate::setup::{Case, FAULTS_END_MS, FaultRates, PROBE_INTERVAL_MS};
 use crate::store::{Request, Response, Store};
 use crate::support::rng::Rng;
 use crate::trace::{Trace, Violation, ensure};
+use crate::transcripts::Transcript;
 use crate::world::World;
 
 /// Maximum time, after fault injection stops, for every run to end or settle.
@@ -122,7 +123,7 @@ pub struct Sim {
     pub faults_stopped: bool,
     /// The number of events after which the engine is checkpointed and restored.
     pub checkpoint_interval: Option<u64>,
-    pub digests: Option<crate::pins::Digests>,
+    pub transcript: Option<Transcript>,
 }
 
 impl Sim {
@@ -161,7 +162,7 @@ impl Sim {
             first_intent: None,
             faults_stopped: false,
             checkpoint_interval: None,
-            digests: None,
+            transcript: None,
             case,
         };
         sim.schedule_initial_events();
@@ -249,7 +250,8 @@ impl Sim {
         self.nodes.iter().enumerate().filter_map(wake).min()
     }
 
-    fn step(&mut self) -> Result<bool, Violation> {
+    /// Processes the next event. Returns false once the simulation has ended.
+    pub fn step(&mut self) -> Result<bool, Violation> {
         let wake = self.next_wake();
         let next = self.queue.peek().map_or(u64::MAX, |item| item.0.at);
         self.now = next.min(wake.map_or(u64::MAX, |(at, _)| at)).max(self.now);

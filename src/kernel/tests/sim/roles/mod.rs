@@ -13,7 +13,6 @@ mod harm;
 mod lost_primary;
 mod managed;
 mod pairs;
-mod pins;
 mod protection;
 mod referee;
 mod second_faults;
