@@ -3,7 +3,7 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help build test test-long test-offline test-simulator build-tests check-long-requirements lint sim mutants faults chaos fuzz packages from-source demo screenshots bench bench-detect bench-runtime bench-cost clean
+.PHONY: help build test test-long test-offline test-simulator build-tests check-long-requirements lint sim histories mutants faults chaos fuzz packages from-source demo screenshots bench bench-detect bench-runtime bench-cost clean
 export PATH := $(PATH):$(HOME)/.cargo/bin
 # Property tests try the same cases each time; another number tries others.
 export PROPTEST_RNG_SEED ?= 1
@@ -14,7 +14,7 @@ export RUST_LIB_BACKTRACE ?= 0
 export WARNINGS ?= warn
 
 # One feature set for all that is built, so that each crate is built once.
-CARGO_FLAGS := --workspace --locked --no-default-features --features all-providers,crash-points,failoverd-kernel/sabotage
+CARGO_FLAGS := --workspace --locked --no-default-features --features all-providers,crash-points,sabotage
 # Our own packages are compiled by clippy, which lints what it builds, and documented with what is built. `cargo clippy`
 # and `cargo doc` would have every dependency checked once more, which takes longer than all the rest of both.
 LINTED := RUSTC_WORKSPACE_WRAPPER='$(CURDIR)/tests/rustc.sh' RUSTDOC='$(CURDIR)/tests/rustdoc.sh' \
@@ -38,6 +38,8 @@ build: ## The optimized binary: target/release/failoverd
 ROUND_TRIPS := two_way::pairs:: two_way::mysql::mariadb every_aws_action_completes
 # The tests without servers that it leaves to `make test-long`.
 SLOW := leadership_seeded:: every_example_has_tests
+# The same for the random and paired faults of declared services.
+HISTORIES := tests::random:: cases::pairs:: cases::every_command:: cases::formats::
 
 # The daemon refuses files that a group may write. The time limit ends a test that hangs.
 CARGO_TEST := umask 022; $(LINTED) timeout --foreground 60m cargo test $(CARGO_FLAGS) --no-fail-fast --quiet
@@ -48,7 +50,7 @@ THREADS := $$((3 * $$(nproc)))
 test: ## For each change: unit and kernel tests, 1,000 seeds, and round trips on real servers
 	$(call phase,install,tests/fleet/install.sh test)
 	@$(MAKE) build-tests
-	$(call phase,tests,$(CARGO_TEST) --lib --test engine --test architecture -- --test-threads $(THREADS) $(SLOW:%=--skip %))
+	$(call phase,tests,$(CARGO_TEST) --lib --test engine --test architecture -- --test-threads $(THREADS) $(SLOW:%=--skip %) $(HISTORIES:%=--skip %))
 	$(call phase,seeds,export SIM_SEEDS=1000; $(CARGO_TEST) --test sim -- seeds_hold transcripts:: stored::)
 	$(call phase,round trips,$(CARGO_TEST) --test it -- --test-threads $(THREADS) $(ROUND_TRIPS))
 
@@ -90,6 +92,11 @@ test-offline:
 
 test-simulator:
 	$(call phase,simulator,export SIM_FULL=1; $(CARGO_TEST) --test model --test sim)
+	$(call phase,histories,export SIM_FULL=1; $(CARGO_TEST) --lib -- $(HISTORIES))
+
+histories: ## Random histories of declared services on each shape: EACH=100, on from FROM=0, for SHAPE=cold/2 only
+	@SIM_HISTORIES=$(or $(EACH),100) SIM_FROM=$(or $(FROM),0) SIM_SHAPE=$(SHAPE) \
+	$(LINTED) cargo test $(CARGO_FLAGS) --quiet --lib -- --nocapture random_histories_are_right_or_known
 
 # It builds the kernel alone, which spares the dependencies of the other crates.
 sim: ## Seeds of faults against the real engine in virtual time: SEEDS=10000, on from FROM=0, or one with its trace: SEED=17

@@ -57,3 +57,5 @@ pub mod vantage;
 mod compat;
 #[doc(hidden)]
 pub use compat::*;
+#[doc(hidden)]
+pub use simulation::stepwise::Stepwise;

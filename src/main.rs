@@ -28,6 +28,7 @@ fn main() -> ExitCode {
     let result = match &cli.verb {
         AnyVerb::Released(CliCommand::Run { alert_only }) => run(&cli.global, Mode::Daemon { alert_only: *alert_only }),
         AnyVerb::Released(CliCommand::Witness { name }) => run(&cli.global, Mode::Witness { name }),
+        AnyVerb::Test(args) => cli::test(&cli.global, args),
         AnyVerb::Released(subcommand) => build_runtime(tokio::runtime::Builder::new_current_thread())
             .and_then(|runtime| runtime.block_on(cli::dispatch(&cli.global, subcommand))),
     };

@@ -20,6 +20,8 @@ jobs:
           # Each run plays twelve histories that no earlier one has played.
           - name: chaos
             run: make chaos SEEDS="$(seq -s ' ' $((GITHUB_RUN_NUMBER * 12)) $((GITHUB_RUN_NUMBER * 12 + 11)))"
+          - name: histories
+            run: make histories EACH=200 FROM=$((GITHUB_RUN_NUMBER * 100000))
           - name: fuzz
             run: make fuzz SECONDS=300
           - name: advisories

@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use kernel::journal::state::ledger::Ledger;
 use kernel::model::{
-    CallId, CallOutcome, CauseKind, JournalRecord, MonoTime, Notice, Now, ProbeName, ProbeObservation, ProbeSettings,
-    Settings, StepCall, WallTime,
+    Blocker, CallId, CallOutcome, CauseKind, JournalRecord, MonoTime, Notice, Now, ProbeName, ProbeObservation,
+    ProbeSettings, Settings, StepCall, WallTime,
 };
 use kernel::plan::MAX_IN_FLIGHT;
-use kernel::{ActionFacts, Answer, Engine, EngineEffect, EngineEvent, Refusal};
+use kernel::{Answer, Engine, EngineEffect, EngineEvent, Refusal};
 
 /// The start of the virtual clock. It is nonzero so that earlier instants can be represented.
 pub(crate) const CLOCK_START: MonoTime = MonoTime(3_600_000_000_000);
+pub(crate) const NEVER: MonoTime = MonoTime(u64::MAX);
 /// Minimum probe interval, as in the daemon.
 pub(crate) const MIN_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -22,8 +23,8 @@ pub(crate) trait Environment {
     /// Returns the result and the duration of an attempt of the probe with this index in the settings.
     fn attempt(&mut self, probe: usize, now: Now) -> (ProbeObservation, Duration);
 
-    /// Returns the outcome and the duration of a call.
-    fn call(&mut self, call: &StepCall, engine: &Engine, now: Now) -> (CallOutcome, Duration);
+    /// Answers a call that has already `waited` so long.
+    fn call(&mut self, call: &StepCall, waited: Duration, engine: &Engine, now: Now) -> CallReply;
 
     /// Receives a journal record.
     fn record(&mut self, record: JournalRecord, engine: &Engine);
@@ -33,6 +34,20 @@ pub(crate) trait Environment {
 
     /// True if [`Driver::run_until`] should return early.
     fn is_interrupted(&self) -> bool;
+}
+
+/// What becomes of a call.
+pub(crate) struct CallReply {
+    /// Without an outcome, or with one that only reports progress, the environment is asked again.
+    pub(crate) outcome: Option<CallOutcome>,
+    pub(crate) blocker: Option<Blocker>,
+    pub(crate) after: Duration,
+}
+
+impl CallReply {
+    pub(crate) fn ends(outcome: CallOutcome, after: Duration) -> Self {
+        Self { outcome: Some(outcome), blocker: None, after }
+    }
 }
 
 /// The points at which the engine evaluates its inputs.
@@ -51,6 +66,7 @@ pub(crate) fn unmapped_cause(probe: &ProbeSettings, candidates: &[CauseKind]) ->
 }
 
 /// The schedule of one probe.
+#[derive(Clone)]
 struct Schedule {
     name: ProbeName,
     interval: Duration,
@@ -97,6 +113,7 @@ impl Schedule {
     }
 }
 
+#[derive(Clone)]
 enum QueuedEvent {
     /// A probe's scheduled attempt is due.
     AttemptDue(usize),
@@ -107,7 +124,11 @@ enum QueuedEvent {
         started: MonoTime,
         observation: ProbeObservation,
     },
-    CallCompleted(CallId, CallOutcome),
+    CallReports(CallId, CallOutcome, Option<Blocker>),
+    CallContinues {
+        call: Box<StepCall>,
+        started: MonoTime,
+    },
 }
 
 /// An engine with a virtual clock.
@@ -127,16 +148,33 @@ pub(crate) struct Driver {
 impl Driver {
     /// Creates an engine with an empty journal. No probe is scheduled yet.
     pub(crate) fn new(settings: Settings, start: WallTime, evaluation: Evaluation) -> Self {
-        let schedules: Vec<Schedule> = settings.probes.iter().map(Schedule::new).collect();
+        let now = Now { mono: CLOCK_START, wall: start };
+        Self::with_engine(Engine::from_ledger(settings, Ledger::default(), None, now), now, evaluation)
+    }
+
+    /// The same for an engine that was created at `now`.
+    pub(crate) fn with_engine(engine: Engine, now: Now, evaluation: Evaluation) -> Self {
+        let schedules: Vec<Schedule> = engine.settings().probes.iter().map(Schedule::new).collect();
         Self {
-            engine: Engine::from_ledger(settings, Ledger::default(), None, Now { mono: CLOCK_START, wall: start }),
+            engine,
             evaluation,
             by_name: schedules.iter().enumerate().map(|(probe, schedule)| (schedule.name.clone(), probe)).collect(),
             schedules,
             queue: BTreeMap::new(),
             sequence: 0,
-            now: CLOCK_START,
-            start,
+            now: now.mono,
+            start: now.wall.minus(now.mono.since(CLOCK_START)),
+        }
+    }
+
+    /// Returns a copy of this driver around a copy of its engine.
+    pub(crate) fn copy_with(&self, engine: Engine) -> Self {
+        Self {
+            engine,
+            schedules: self.schedules.clone(),
+            by_name: self.by_name.clone(),
+            queue: self.queue.clone(),
+            ..*self
         }
     }
 
@@ -144,17 +182,17 @@ impl Driver {
         &self.engine
     }
 
-    pub(crate) fn set_action_facts(&mut self, facts: ActionFacts) {
-        self.engine.set_action_facts(facts);
+    pub(crate) fn engine_mut(&mut self) -> &mut Engine {
+        &mut self.engine
     }
 
     pub(crate) fn now(&self) -> Now {
         Now { mono: self.now, wall: self.start + self.now.since(CLOCK_START) }
     }
 
-    /// Schedules a probe, with its first attempt `offset` after the start.
+    /// Schedules a probe, with its first attempt `offset` from now.
     pub(crate) fn schedule(&mut self, probe: usize, offset: Duration) {
-        let first = CLOCK_START + offset;
+        let first = self.now + offset;
         (self.schedules[probe].first, self.schedules[probe].due) = (first, first);
         self.push(first, QueuedEvent::AttemptDue(probe));
     }
@@ -166,13 +204,35 @@ impl Driver {
         self.execute(effects, environment);
     }
 
+    fn next_wake(&self) -> MonoTime {
+        let wake = if self.engine.is_pending() { Some(self.now) } else { self.engine.next_wake() };
+        wake.map_or(NEVER, |at| at.max(self.now))
+    }
+
+    fn next_queued(&self) -> MonoTime {
+        self.queue.first_key_value().map_or(NEVER, |((at, _), _)| *at)
+    }
+
+    /// Returns the next time at which the driver has something to do.
+    pub(crate) fn next_due(&self) -> MonoTime {
+        self.next_wake().min(self.next_queued()).max(self.now)
+    }
+
+    /// Lets time pass while the process does not run.
+    pub(crate) fn skip_to(&mut self, end: MonoTime) {
+        self.now = self.now.max(end);
+    }
+
+    /// Forgets the calls in flight.
+    pub(crate) fn drop_calls(&mut self) {
+        self.queue
+            .retain(|_, event| !matches!(event, QueuedEvent::CallReports(..) | QueuedEvent::CallContinues { .. }));
+    }
+
     /// Advances the clock to `end`, or until the environment interrupts.
     pub(crate) fn run_until(&mut self, end: MonoTime, environment: &mut dyn Environment) {
-        const NEVER: MonoTime = MonoTime(u64::MAX);
         while !environment.is_interrupted() {
-            let wake = if self.engine.is_pending() { Some(self.now) } else { self.engine.next_wake() };
-            let wake = wake.map_or(NEVER, |at| at.max(self.now));
-            let next = self.queue.first_key_value().map_or(NEVER, |((at, _), _)| *at);
+            let (wake, next) = (self.next_wake(), self.next_queued());
             if wake.min(next) > end || wake.min(next) == NEVER {
                 self.now = self.now.max(end);
                 return;
@@ -234,7 +294,7 @@ impl Driver {
                 if schedule.due != at {
                     return;
                 }
-                schedule.due = at + if schedule.is_fast { schedule.fast_interval } else { schedule.interval };
+                schedule.due = self.now + if schedule.is_fast { schedule.fast_interval } else { schedule.interval };
                 let (due, has_capacity) = (schedule.due, schedule.in_flight < MAX_IN_FLIGHT);
                 self.push(due, QueuedEvent::AttemptDue(probe));
                 if has_capacity {
@@ -247,9 +307,22 @@ impl Driver {
                 let probe = self.schedules[probe].name.clone();
                 self.feed(EngineEvent::Probed { probe, started, observation }, environment);
             }
-            QueuedEvent::CallCompleted(call, outcome) => {
-                self.feed(EngineEvent::Outcome { call, outcome, blocker: None }, environment)
+            QueuedEvent::CallReports(call, outcome, blocker) => {
+                self.feed(EngineEvent::Outcome { call, outcome, blocker }, environment)
             }
+            QueuedEvent::CallContinues { call, started } => self.call(call, started, environment),
+        }
+    }
+
+    fn call(&mut self, call: Box<StepCall>, started: MonoTime, environment: &mut dyn Environment) {
+        let CallReply { outcome, blocker, after } =
+            environment.call(&call, self.now.since(started), &self.engine, self.now());
+        let continues = matches!(outcome, None | Some(CallOutcome::Progress { .. }));
+        if let Some(outcome) = outcome {
+            self.push(self.now + after, QueuedEvent::CallReports(call.call, outcome, blocker));
+        }
+        if continues {
+            self.push(self.now + after, QueuedEvent::CallContinues { call, started });
         }
     }
 
@@ -278,10 +351,7 @@ impl Driver {
                 EngineEffect::Journal(records) => {
                     records.into_iter().for_each(|record| environment.record(record, &self.engine));
                 }
-                EngineEffect::Call(call) => {
-                    let (outcome, elapsed) = environment.call(&call, &self.engine, self.now());
-                    self.push(self.now + elapsed, QueuedEvent::CallCompleted(call.call, outcome));
-                }
+                EngineEffect::Call(call) => self.call(call, self.now, environment),
                 EngineEffect::Pace { probe, fast } => {
                     let Some(&probe) = self.by_name.get(&probe) else { continue };
                     self.schedules[probe].set_pace(fast, self.now);
@@ -294,7 +364,12 @@ impl Driver {
                 }
                 EngineEffect::Notify(notice) => environment.notify(notice, &self.engine),
                 EngineEffect::Reply(answer) => reply = Some(answer),
-                EngineEffect::Cancel(_) | EngineEffect::HandOver { .. } => {}
+                EngineEffect::Cancel(id) => {
+                    self.queue.retain(
+                        |_, event| !matches!(event, QueuedEvent::CallContinues { call, .. } if call.call == id),
+                    );
+                }
+                EngineEffect::HandOver { .. } => {}
                 _ => {}
             }
         }

@@ -2,7 +2,7 @@
 
 use clap::{Arg, ArgAction, ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use super::commands::changes::{diff, test};
+use super::commands::changes::{diff, random, test};
 use super::commands::cluster;
 use super::commands::history::{audit, backtest, grade, matrix, replay, report, scorecard};
 use super::commands::operate::services::{pause, reprotect, switchover};
@@ -73,9 +73,17 @@ pub struct CommandLine {
 // takes the place of the one in `CliCommand`.
 #[doc(hidden)]
 #[derive(Subcommand)]
+#[allow(clippy::large_enum_variant, reason = "a process has one")]
 pub enum AnyVerb {
     #[command(skip)]
     Released(CliCommand),
+    /// Run the tests of a configuration in virtual time
+    ///
+    /// A test file says what happens when, and what is expected. With `--random`, the events are drawn, and a referee
+    /// judges them by what customers would see. Neither needs a secret, a network or a daemon. The exit code is 1 if a
+    /// test fails or a history is wrong, and 2 if a file has errors.
+    #[command(after_help = test::EXAMPLE)]
+    Test(random::TestOrRandomArgs),
 }
 
 #[doc(hidden)]

@@ -5,6 +5,7 @@
 //! configuration and the daemon's client in [`context`], the failures and exit codes in [`exit`], and the text output
 //! in [`render`]. `manual` generates the man pages and the reference.
 
+pub(crate) mod advice;
 pub mod args;
 mod build_check;
 pub mod commands;
@@ -32,6 +33,15 @@ use kernel::OperatorCommand;
 #[doc(hidden)]
 pub use crate::compat::cli::*;
 
+/// Runs `failoverd test`.
+#[doc(hidden)]
+pub fn test(global: &Global, args: &commands::changes::random::TestOrRandomArgs) -> Result<(), Failure> {
+    match args.random {
+        Some(count) => commands::changes::random::run(global, count, args.seed, advice::read_command),
+        None => commands::changes::test::run(global, &args.files, advice::read_command),
+    }
+}
+
 /// Executes every subcommand except `run` and `witness`.
 ///
 /// # Errors
@@ -54,7 +64,7 @@ pub async fn dispatch(global: &Global, subcommand: &CliCommand) -> Result<(), Fa
         CliCommand::Audit(subcommand) => commands::history::audit::run(global, subcommand),
         CliCommand::Init(args) => commands::setup::init::run(global, args).await,
         CliCommand::Check { what_if: true, .. } => commands::changes::what_if::run(global),
-        CliCommand::Test(args) => commands::changes::test::run(global, args),
+        CliCommand::Test(args) => commands::changes::test::run(global, args, advice::read_command),
         CliCommand::Diff(args) => commands::changes::diff::run(global, args),
         CliCommand::Check { no_inspect, explain, .. } => commands::setup::check::check(global, !no_inspect, *explain),
         CliCommand::Expand => commands::setup::expand::run(global),

@@ -162,7 +162,8 @@ fn load_layers(options: &LoadOptions, sources: Sources, stored: Option<&Assignme
             return Err(report.finish());
         }
     };
-    let (order, references, roles) = expand::expand(&mut tree, stored.unwrap_or(&Assignments::new()), &mut report);
+    let expand::Expansion { order, references, roles, outlines } =
+        expand::expand(&mut tree, stored.unwrap_or(&Assignments::new()), &mut report);
     if !limits::check_tree(&tree, &mut report) {
         return Err(report.finish());
     }
@@ -198,7 +199,18 @@ fn load_layers(options: &LoadOptions, sources: Sources, stored: Option<&Assignme
             let role_source = (!roles.is_fixed()).then(|| {
                 Arc::new(RoleSource { roles, texts: Arc::clone(&texts), environment: options.environment.clone() })
             });
-            Ok(Loaded { settings, probes, file, additions, sources, texts, role_source, warnings: diagnostics, hash })
+            Ok(Loaded {
+                settings,
+                probes,
+                file,
+                additions,
+                sources,
+                texts,
+                role_source,
+                outlines: Arc::new(outlines),
+                warnings: diagnostics,
+                hash,
+            })
         }
         _ => Err(diagnostics),
     }

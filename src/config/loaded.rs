@@ -66,6 +66,7 @@ pub struct Loaded {
     pub(crate) texts: Arc<SourceTexts>,
     /// `None` unless a target has servers.
     pub(crate) role_source: Option<Arc<RoleSource>>,
+    pub(crate) outlines: Arc<super::expand::Outlines>,
     /// Diagnostics that do not prevent loading.
     pub warnings: Diagnostics,
     /// SHA-256 of the raw configuration, in hexadecimal. Equal configurations have equal hashes.

@@ -10,7 +10,7 @@ use super::model::Model;
 use super::parse::names::{InvalidSentence, MAX_TIME, Names};
 use super::parse::{events, expectations};
 use super::player::{DEFAULT_START, warm_up};
-use super::script::{Action, Expectation, ScriptEvent, When};
+use super::script::{Action, Expectation, ScriptEvent, When, lost_places};
 use crate::backtest::driver::MIN_INTERVAL;
 use crate::config::deserialize::read_table;
 use kernel::model::time_format::format_span;
@@ -45,6 +45,8 @@ struct RawTest {
     length: Option<HumanDuration>,
     start: Option<WallTime>,
     #[serde(default)]
+    services: Vec<String>,
+    #[serde(default)]
     given: Vec<String>,
     expect: Vec<String>,
 }
@@ -66,6 +68,8 @@ pub(crate) struct Test {
     pub(super) length: Duration,
     /// True if the file gives no length, so the test ends as soon as its result is certain.
     pub(super) may_end_early: bool,
+    /// The only services that are simulated; none means all.
+    pub(super) services: Vec<ServiceName>,
     pub(super) given: Vec<Sentence<ScriptEvent>>,
     pub(super) expect: Vec<Sentence<Expectation>>,
 }
@@ -73,15 +77,6 @@ pub(crate) struct Test {
 impl Test {
     pub(super) fn events(&self) -> Vec<ScriptEvent> {
         self.given.iter().map(|sentence| sentence.meaning.clone()).collect()
-    }
-
-    /// Returns the regions and zones that are lost at some time.
-    pub(super) fn lost_places(&self) -> Vec<&str> {
-        let lost = self.given.iter().filter_map(|sentence| match &sentence.meaning.action {
-            Action::Place { name, is_up: false, .. } => Some(name.as_str()),
-            _ => None,
-        });
-        lost.collect()
     }
 }
 
@@ -191,6 +186,7 @@ impl TestFile {
 
     fn resolve(&self, raw: &RawTest, at: &Path, model: &Model, report: &mut Report<'_>) -> Test {
         let names = Names(model);
+        let services = self.sentences(&raw.services, &at.key("services"), &|name| names.service(name), report);
         let given = self.sentences(&raw.given, &at.key("given"), &|text| events::parse(text, names), report);
         let failing: BTreeSet<&ProbeName> =
             given.iter().flat_map(|given| given.meaning.action.failing_probes()).collect();
@@ -217,6 +213,7 @@ impl TestFile {
             start: raw.start.unwrap_or(DEFAULT_START),
             length: raw.length.map_or(default_length, HumanDuration::get),
             may_end_early: raw.length.is_none(),
+            services: services.into_iter().map(|service| service.meaning).collect(),
             given,
             expect,
         }
@@ -244,7 +241,7 @@ fn validate(test: &Test, at: &Path, model: &Model, report: &mut Report<'_>) {
         }
         if let Action::Place { name, is_up: false, .. } = &given.meaning.action
             && (is_in(&model.settings.domain, name) || model.layout.stores.iter().any(|store| store.is_in(name)))
-            && let Err(lost) = model.surviving_daemon(&model.settings, &test.lost_places())
+            && let Err(lost) = model.surviving_daemon(&model.settings, &lost_places(&test.events()))
         {
             let fix = format!("run the daemon elsewhere, or test `service SERVICE is down in {name}`");
             report.error("daemon_lost", &path, lost.to_string(), fix);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use crate::config::Loaded;
+use crate::config::expand::Outlines;
 use crate::config::load::RoleSource;
 use crate::daemon::AddressBook;
 use crate::readiness::locations::Locator;
@@ -39,6 +40,10 @@ pub(super) struct ProbeTraits {
     pub(super) max_lag: Option<Duration>,
     /// True if it asks the routing system where traffic goes.
     pub(super) is_route: bool,
+    /// True if it asks a cloud's API about a database.
+    pub(super) asks_provider: bool,
+    /// Its kind and parameters. Probes that agree in them watch the same server.
+    pub(super) identity: String,
 }
 
 impl ProbeTraits {
@@ -58,6 +63,8 @@ impl ProbeTraits {
             expect: if kind == "tcp" { None } else { Role::deserialize(&parameters["expect"]).ok() },
             max_lag: HumanDuration::deserialize(&parameters["max_lag"]).ok().map(HumanDuration::get),
             is_route: kind == "route",
+            asks_provider: matches!(kind, "rds" | "elasticache"),
+            identity: format!("{kind} {parameters}"),
         }
     }
 }
@@ -75,7 +82,10 @@ pub(super) enum DaemonLost {
 pub(crate) struct Model {
     /// The settings of a daemon that has been running for a while, and starts no drill.
     pub(super) settings: Settings,
+    /// The grace of a daemon that restarts.
+    pub(super) startup_grace: HumanDuration,
     pub(super) traits: HashMap<ProbeName, ProbeTraits>,
+    pub(super) outlines: Arc<Outlines>,
     pub(super) receivers: AddressBook,
     /// The importance of the notice that a service is unprotected.
     pub(super) protection_importance: Importance,
@@ -100,11 +110,13 @@ impl Model {
         let (locator, scenarios) = (Locator::new(loaded), || loaded.settings.scenarios.iter());
         Self {
             settings,
+            startup_grace: loaded.settings.startup_grace,
             traits: loaded
                 .probes
                 .iter()
                 .map(|probe| (probe.name.clone(), ProbeTraits::new(&probe.config(&loaded.additions))))
                 .collect(),
+            outlines: Arc::clone(&loaded.outlines),
             receivers: AddressBook::new(&loaded.file),
             protection_importance: match loaded.file.readiness.tell {
                 NotifyFrom::Info => Importance::Info,

@@ -1,19 +1,22 @@
 //! Plays the events of a script against an engine and a simulated world.
 
 use std::collections::VecDeque;
+use std::rc::Rc;
 use std::time::Duration;
 
 use super::commands::commands_for;
+use super::daemons::{Daemons, Setup};
 use super::model::Model;
-use super::script::{Action, Order, Replication, ScriptEvent, When};
+use super::script::{Action, Order, Refused, Replication, ScriptEvent, When};
+use super::session::Watcher;
 use super::trace::{Kind, Trace};
 use super::world::World;
-use crate::backtest::driver::{CLOCK_START, Driver, Environment, Evaluation};
+use crate::backtest::driver::{CLOCK_START, NEVER};
 use kernel::model::access::Role;
-use kernel::model::{MonoTime, Now, ProbeName, Readiness, Settings, WallTime};
+use kernel::model::{AlertKey, MonoTime, Now, ProbeName, Readiness, Settings, WallTime};
 use kernel::report::protection::Announcer;
 use kernel::report::view::{PlanReadinessView, StatusView};
-use kernel::{ActionFacts, Engine, EngineEvent};
+use kernel::{Answer, Engine, EngineEvent, OperatorCommand, Refusal};
 
 /// The wall time at which a test starts by default: Wednesday, 2026-01-07 at 12:00 UTC.
 pub(super) const DEFAULT_START: WallTime = WallTime(1_767_787_200_000);
@@ -24,7 +27,6 @@ const MAX_WARM_UP: Duration = Duration::from_secs(24 * 3600);
 const BALLOT_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which a change of protection is looked for.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(5);
-const NEVER: MonoTime = MonoTime(u64::MAX);
 
 /// An event that did not go as its sentence says.
 #[derive(Debug)]
@@ -37,15 +39,17 @@ pub(super) struct Mishap {
 /// A simulation in progress.
 pub(super) struct Player<'a> {
     pub(super) model: &'a Model,
-    driver: Driver,
-    world: World<'a>,
+    pub(super) daemons: Daemons,
+    pub(super) world: World<'a>,
     /// The start of the script, after the warm-up.
-    origin: MonoTime,
+    pub(super) origin: MonoTime,
     /// The events that are still to come, in order.
     timed: VecDeque<(MonoTime, ScriptEvent)>,
     next_ballot: MonoTime,
     next_announcement: MonoTime,
     announcer: Announcer,
+    /// The status at the last announcement.
+    pub(super) shown: Option<Rc<StatusView>>,
     pub(super) mishaps: Vec<Mishap>,
 }
 
@@ -67,45 +71,65 @@ pub(super) fn warm_up(settings: &Settings, events: &[ScriptEvent]) -> Duration {
 
 impl<'a> Player<'a> {
     /// Starts a daemon with these settings in a healthy world. The script starts at the wall time `start`.
-    pub(super) fn new(model: &'a Model, settings: Settings, events: &[ScriptEvent], start: WallTime) -> Self {
+    pub(super) fn new(
+        model: &'a Model,
+        settings: Settings,
+        events: &[ScriptEvent],
+        start: WallTime,
+        setup: Setup,
+    ) -> Self {
         let warm_up = warm_up(&settings, events);
         let (origin, boot) = (CLOCK_START + warm_up, Now { mono: CLOCK_START, wall: start.minus(warm_up) });
         let mut world = World::new(model, &settings, boot, start);
         let next_ballot = if settings.witnesses.is_empty() { NEVER } else { CLOCK_START + Duration::from_millis(1) };
-        let probes = settings.probes.iter().enumerate().filter(|(_, probe)| probe.window.is_none());
-        let probes: Vec<usize> = probes.map(|(index, _)| index).collect();
-        let mut driver = Driver::new(settings, boot.wall, Evaluation::Batched);
-        driver.set_action_facts(
-            ActionFacts::new(|_| Vec::new(), providers::registry::touches)
-                .with_record_ttl(providers::registry::record_ttl),
-        );
-        // All probes start together, so that each round is evaluated once.
-        probes.into_iter().for_each(|probe| driver.schedule(probe, Duration::ZERO));
-        driver.begin(&mut world);
-        let mut timed = Vec::new();
-        for event in events {
-            match (&event.when, &event.action) {
-                // The daemon must have seen this before the primary is lost.
-                (When::At(at), Action::Replication { state: Replication::Synchronous, .. }) if at.is_zero() => {
-                    world.apply(&event.action, CLOCK_START);
-                    timed.push((origin, event.clone()));
-                }
-                (When::At(at), _) => timed.push((origin + *at, event.clone())),
-                (When::After(_), _) => world.waiting.push(event.clone()),
-            }
-        }
-        timed.sort_by_key(|(at, _)| *at);
-        Self {
+        let daemons = Daemons::start(settings, setup, boot, &mut world);
+        let mut player = Self {
             model,
-            driver,
+            daemons,
             world,
             origin,
-            timed: timed.into(),
+            timed: VecDeque::new(),
             next_ballot,
             next_announcement: NEVER,
             announcer: Announcer::default(),
+            shown: None,
             mishaps: Vec::new(),
+        };
+        for event in events {
+            if event.when == When::At(Duration::ZERO) && event.action.is_property() {
+                player.world.apply(&event.action, CLOCK_START);
+            }
+            player.schedule(event.clone());
         }
+        player
+    }
+
+    /// Adds an event to the script.
+    pub(super) fn schedule(&mut self, event: ScriptEvent) {
+        let When::At(at) = event.when else { return self.world.waiting.push(event) };
+        let at = self.origin + at;
+        self.timed.insert(self.timed.partition_point(|(other, _)| *other <= at), (at, event));
+    }
+
+    /// Returns a copy of the world and its daemons, without the rest of the script. That takes the journal.
+    pub(super) fn fork(&self) -> Option<Self> {
+        let mut world = self.world.clone();
+        world.waiting.clear();
+        Some(Self {
+            daemons: self.daemons.fork()?,
+            world,
+            timed: VecDeque::new(),
+            next_announcement: NEVER,
+            announcer: Announcer::default(),
+            shown: None,
+            mishaps: Vec::new(),
+            ..*self
+        })
+    }
+
+    /// True if an alert about unprotected services still has its cause.
+    pub(super) fn is_announced(&self, key: &AlertKey) -> bool {
+        self.shown.as_ref().is_some_and(|status| self.announcer.is_alert_open(key, &status.protection))
     }
 
     /// Also sends the notices about services that are unprotected, which cost a status every few seconds.
@@ -114,11 +138,11 @@ impl<'a> Player<'a> {
     }
 
     pub(super) fn engine(&self) -> &Engine {
-        self.driver.engine()
+        self.daemons.engine()
     }
 
     pub(super) fn now(&self) -> Now {
-        self.driver.now()
+        self.daemons.now()
     }
 
     /// Returns the time since the start of the script.
@@ -130,7 +154,7 @@ impl<'a> Player<'a> {
     pub(super) fn status(&self) -> StatusView {
         let status = self.engine().status_in(&self.model.layout, self.now());
         let unready = self.engine().settings().scenarios.iter().filter_map(|scenario| {
-            let lost_target = scenario.regions.as_ref().filter(|pair| self.world.lost.contains(pair.to.as_str()));
+            let lost_target = scenario.regions.as_ref().filter(|pair| self.world.network.is_lost(pair.to.as_str()));
             let reason = match lost_target {
                 Some(pair) => format!("{} is down", pair.to),
                 None => self.model.misrouted.get(&scenario.name)?.clone(),
@@ -152,7 +176,9 @@ impl<'a> Player<'a> {
 
     /// Returns the time since the start, and the loss, of each promotion of the probe's server.
     pub(super) fn losses(&self, probe: &ProbeName) -> Vec<(Duration, Duration)> {
-        self.world.losses(probe).iter().map(|(at, lost)| (at.since(self.origin), *lost)).collect()
+        let losses =
+            self.world.databases.behind(probe).into_iter().flat_map(|server| &self.world.databases[server].losses);
+        losses.map(|(at, lost)| (at.since(self.origin), *lost)).collect()
     }
 
     pub(super) fn trace(&self) -> &Trace {
@@ -176,72 +202,107 @@ impl<'a> Player<'a> {
 
     /// Runs the warm-up, and stops before the first event.
     pub(super) fn run_warm_up(&mut self) {
-        self.run(self.origin.minus(Duration::from_nanos(1)));
+        self.run(self.origin.minus(Duration::from_nanos(1)), &mut ());
     }
 
     /// Runs until this time after the start of the script.
     pub(super) fn run_until(&mut self, at: Duration) {
-        self.run(self.origin + at);
+        self.run(self.origin + at, &mut ());
     }
 
-    fn run(&mut self, end: MonoTime) {
+    pub(super) fn run(&mut self, end: MonoTime, watcher: &mut dyn Watcher) {
         while !self.is_cut_short() {
             let next_event = self.timed.front().map_or(NEVER, |(at, _)| *at);
             let next = next_event.min(self.next_ballot).min(self.next_announcement);
-            self.driver.run_until(next.min(end), &mut self.world);
+            self.daemons.run_until(next.min(end), &mut self.world, watcher);
             let now = self.now();
+            self.world.advance(now.mono);
             if self.world.is_interrupted() {
-                if let Some(reload) = self.world.follow_roles(self.driver.engine(), now) {
-                    self.driver.handle(reload, &mut self.world);
+                if let Some(reload) = self.world.follow_roles(self.daemons.engine(), now) {
+                    self.daemons.send_to_members(&reload, &mut self.world, watcher);
                 }
-                std::mem::take(&mut self.world.triggered).into_iter().for_each(|event| self.perform(event));
+                std::mem::take(&mut self.world.triggered).into_iter().for_each(|event| self.perform(event, watcher));
             } else if next > end {
                 return;
             } else if next == self.next_ballot {
                 self.next_ballot = next + BALLOT_INTERVAL;
-                for ballot in self.world.ballots(now) {
-                    self.driver.feed(ballot, &mut self.world);
-                }
+                self.world.ballots(now).into_iter().for_each(|ballot| self.daemons.receive_ballot(ballot));
             } else if next == self.next_announcement {
                 self.next_announcement = next + ANNOUNCE_INTERVAL;
-                let protection = self.status().protection;
-                for notice in self.announcer.update(now, &protection, self.model.protection_importance) {
-                    self.world.notify(notice, self.driver.engine());
-                }
+                self.announce(watcher);
             } else if let Some((_, event)) = self.timed.pop_front() {
-                self.perform(event);
+                self.perform(event, watcher);
             }
         }
     }
 
-    fn perform(&mut self, event: ScriptEvent) {
+    fn announce(&mut self, watcher: &mut dyn Watcher) {
+        if self.daemons.is_absent() {
+            return;
+        }
+        let status = self.status();
+        for notice in self.announcer.update(self.now(), &status.protection, self.model.protection_importance) {
+            watcher.on_notice(&self.world, &notice);
+            self.world.notify(notice, self.daemons.engine());
+        }
+        self.shown = Some(Rc::new(status));
+    }
+
+    /// Lets an event happen now, whatever its time.
+    pub(super) fn perform(&mut self, event: ScriptEvent, watcher: &mut dyn Watcher) {
         let now = self.now();
         self.world.trace.push(now.wall, Kind::Given, event.text.clone());
-        let Action::Command { by, order, is_refused } = &event.action else {
-            return self.world.apply(&event.action, now.mono);
+        watcher.before_event(&self.world, self.daemons.engine(), &event.action);
+        let mishap = match &event.action {
+            Action::Command { by, order, is_refused } => {
+                let refusal = self.issue(by, order, watcher);
+                if let Some(refusal) = &refusal {
+                    self.world.trace.push(now.wall, Kind::Reply, format!("refused: {refusal}"));
+                }
+                match (refusal, is_refused) {
+                    (Some(reason), Refused::No) => Some(format!("it is refused: {reason}")),
+                    (None, Refused::Yes) => Some("it is accepted".to_owned()),
+                    _ => None,
+                }
+            }
+            Action::Daemon(change) => {
+                let result = self.daemons.apply(change, &mut self.world, watcher);
+                result.err().map(|error| format!("the journal cannot be read: {error}"))
+            }
+            action => {
+                self.world.apply(action, now.mono);
+                None
+            }
         };
-        let refusal = self.issue(by, order);
-        if let Some(refusal) = &refusal {
-            self.world.trace.push(now.wall, Kind::Reply, format!("refused: {refusal}"));
-        }
-        if refusal.is_some() != *is_refused {
-            let actual =
-                refusal.map_or_else(|| "it is accepted".to_owned(), |reason| format!("it is refused: {reason}"));
+        if let Some(actual) = mishap {
             self.mishaps.push(Mishap { at: self.elapsed(), event, actual });
         }
     }
 
     /// Issues the commands of an order as an approver. Returns a reason if none of them was accepted.
-    pub(super) fn issue(&mut self, by: &str, order: &Order) -> Option<String> {
-        let commands = commands_for(order, self.driver.engine());
+    pub(super) fn issue(&mut self, by: &str, order: &Order, watcher: &mut dyn Watcher) -> Option<String> {
         let mut refusal = Some("no open incident waits for that".to_owned());
-        for command in commands {
-            let event = EngineEvent::OperatorCommand { by: by.to_owned(), role: Role::Approver, command };
-            refusal = match self.driver.handle(event, &mut self.world) {
-                Some(Err(reason)) => refusal.map(|_| reason.message),
-                _ => None,
+        for command in commands_for(order, self.engine()) {
+            refusal = match self.command(by, &command, watcher) {
+                Err(reason) => refusal.map(|_| reason.message),
+                Ok(_) => None,
             };
         }
         refusal
+    }
+
+    /// Issues a command as an approver.
+    pub(super) fn command(
+        &mut self,
+        by: &str,
+        command: &OperatorCommand,
+        watcher: &mut dyn Watcher,
+    ) -> Result<Answer, Refusal> {
+        let event = EngineEvent::OperatorCommand { by: by.to_owned(), role: Role::Approver, command: command.clone() };
+        let Some(reply) = self.daemons.send_to_leader(event, &mut self.world, watcher) else {
+            return Err(Refusal { code: "unreachable".to_owned(), message: "the daemon does not run".to_owned() });
+        };
+        watcher.on_command(&self.world, self.daemons.engine(), command, &reply);
+        reply
     }
 }

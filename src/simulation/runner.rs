@@ -5,10 +5,14 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use super::daemons::Setup;
 use super::file::Test;
+use super::history::History;
 use super::model::Model;
+use super::pages::CommandReader;
 use super::player::Player;
-use super::script::{Claim, Expectation, When};
+use super::script::{Action, Claim, Expectation, When, lost_places};
+use super::slice::settings_for;
 use super::trace::{Kind, TraceEntry};
 use super::verdict::{Verdict, check};
 use super::world::MAX_TRACE_ENTRIES;
@@ -61,15 +65,19 @@ pub(crate) struct TestResult {
 }
 
 /// Plays a test against a configuration.
-pub(crate) fn run(test: &Test, model: &Model) -> TestResult {
-    // A test in which no daemon survives is rejected when it is read.
-    let settings =
-        model.surviving_daemon(&model.settings, &test.lost_places()).unwrap_or_else(|_| model.settings.clone());
-    let mut player = Player::new(model, settings, &test.events(), test.start);
+pub(crate) fn run(test: &Test, model: &Model, read_command: CommandReader) -> TestResult {
+    let events = test.events();
+    let settings = settings_for(model, &test.services, &lost_places(&events));
+    let is_judged = test.expect.iter().any(|expect| matches!(expect.meaning.claim, Claim::Holds(_)))
+        || events.iter().any(|event| matches!(event.action, Action::OnCall(_) | Action::Daemon(_)));
+    let setup = if is_judged { Setup::complete(model) } else { Setup::default() };
+    let mut player = Player::new(model, settings, &events, test.start, setup);
     if test.expect.iter().any(|expect| is_about_notices(&expect.meaning)) {
         player.announce_protection();
     }
-    let verdicts = play(test, &mut player, model);
+    let mut history = if is_judged { History::judged(player, read_command) } else { History::unjudged(player) };
+    let verdicts = play(test, &mut history);
+    let player = &history.player;
     let mut checks = Vec::new();
     let mut fail = |line: usize, expected: &str, actual: String, at: Duration| {
         checks.push(Check { line, expected: expected.to_owned(), actual, met: false, at: at.into() });
@@ -110,7 +118,7 @@ fn is_about_notices(expectation: &Expectation) -> bool {
 }
 
 /// Plays the test to its end, and returns a verdict for each expectation.
-fn play(test: &Test, player: &mut Player<'_>, model: &Model) -> Vec<Verdict> {
+fn play(test: &Test, history: &mut History<'_>) -> Vec<Verdict> {
     let expectations = || test.expect.iter().map(|expect| &expect.meaning);
     let state_time = |expectation: &Expectation| match expectation.claim {
         Claim::State(_) => expectation.until,
@@ -122,33 +130,36 @@ fn play(test: &Test, player: &mut Player<'_>, model: &Model) -> Vec<Verdict> {
     let last_event = times.max().unwrap_or_default();
     let mut now = Duration::ZERO;
     loop {
-        player.run_until(now);
+        history.run_until(now);
         for (expectation, state) in expectations().zip(&mut states) {
             if state_time(expectation) == Some(now) {
-                *state = Some(check(expectation, player, model));
+                *state = Some(check(expectation, history));
             }
         }
         let is_certain = |(expectation, state): (&Expectation, &Option<Verdict>)| match &expectation.claim {
             Claim::State(_) => state.is_some(),
-            Claim::Absent(_) | Claim::Stays(_) | Claim::Loses { .. } => {
+            Claim::Absent(_) | Claim::Stays(_) | Claim::Loses { .. } | Claim::Holds(_) => {
                 expectation.until.is_some_and(|until| until <= now)
             }
-            Claim::Occurs(_) | Claim::Moves(_) => check(expectation, player, model).is_met,
+            Claim::Occurs(_) | Claim::Moves(_) => check(expectation, history).is_met,
             // A later event may start another run, which counts too.
             Claim::InOrder { .. } | Claim::Back { .. } => {
-                let verdict = check(expectation, player, model);
+                let verdict = check(expectation, history);
                 verdict.is_met && verdict.at >= last_event
             }
         };
-        let may_end = test.may_end_early && player.is_script_over();
-        if now >= test.length || player.is_cut_short() || (may_end && expectations().zip(&states).all(is_certain)) {
+        let may_end = test.may_end_early && history.player.is_script_over();
+        if now >= test.length
+            || history.player.is_cut_short()
+            || (may_end && expectations().zip(&states).all(is_certain))
+        {
             break;
         }
         let next_state = expectations().filter_map(state_time).filter(|at| *at > now);
         now = next_state.fold(test.length.min(now + CHECK_INTERVAL), Duration::min);
     }
     let verdicts = expectations().zip(states);
-    verdicts.map(|(expectation, state)| state.unwrap_or_else(|| check(expectation, player, model))).collect()
+    verdicts.map(|(expectation, state)| state.unwrap_or_else(|| check(expectation, history))).collect()
 }
 
 fn moment(entry: &TraceEntry, focus: &BTreeSet<&ServiceName>) -> Moment {

@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use super::rules::Rule;
 use super::trace::Kind;
 use kernel::OperatorCommand;
 use kernel::model::{
@@ -19,6 +20,15 @@ pub(super) struct ScriptEvent {
     pub(super) action: Action,
     /// The sentence without its time.
     pub(super) text: String,
+}
+
+/// Returns the regions and zones that are lost at some time.
+pub(super) fn lost_places(events: &[ScriptEvent]) -> Vec<&str> {
+    let lost = events.iter().filter_map(|event| match &event.action {
+        Action::Place { name, is_up: false, .. } => Some(name.as_str()),
+        _ => None,
+    });
+    lost.collect()
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,11 +79,41 @@ pub(super) enum Action {
         probes: Vec<ProbeName>,
         state: Replication,
     },
+    /// The machines of a region start anew, also if it was lost.
+    Reboot {
+        region: RegionName,
+        probes: Vec<ProbeName>,
+    },
+    /// Only its clients reach a region, or everybody does again.
+    Partition {
+        region: RegionName,
+        is_cut_off: bool,
+    },
+    /// Each end is a region or [`DAEMON`].
+    Link {
+        ends: [String; 2],
+        is_up: bool,
+    },
+    Router(RouterState),
+    /// Something happens to the server behind this probe.
+    Database(ProbeName, DatabaseEvent),
+    Service(ServiceName, ServiceEvent),
+    Daemon(DaemonEvent),
+    /// Every fault and every test ends.
+    Repair,
+    /// From now on, a person answers the pages.
+    OnCall(Temper),
+    /// A copy of the history loses the region of each service that is called protected.
+    TryProtection,
     Step(StepRef, StepBehavior),
+    /// Every step takes this time instead of its estimate.
+    StepTime(Duration),
+    /// Every call of a step takes so much longer, as over a distance.
+    CallTime(Duration),
     Command {
         by: String,
         order: Order,
-        is_refused: bool,
+        is_refused: Refused,
     },
 }
 
@@ -83,9 +123,135 @@ impl Action {
         match self {
             Self::Probes { probes, state, .. } if *state != TargetState::Up => probes,
             Self::Place { probes, is_up: false, .. } => probes,
+            Self::Service(_, ServiceEvent::Outage { probes, is_up: false }) => probes,
             _ => &[],
         }
     }
+
+    /// True for what has always been so if a test begins with it. The daemon must have seen that before any fault.
+    pub(super) fn is_property(&self) -> bool {
+        matches!(
+            self,
+            Self::Replication { state: Replication::Synchronous, .. }
+                | Self::StepTime(_)
+                | Self::CallTime(_)
+                | Self::Database(_, DatabaseEvent::Managed { .. })
+                | Self::Service(_, ServiceEvent::KeepsConnections | ServiceEvent::ChecksByWriting)
+        )
+    }
+}
+
+/// What a test says about the reply to a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Refused {
+    No,
+    Yes,
+    Maybe,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum RouterState {
+    #[default]
+    Works,
+    /// It can be read, and refuses every change.
+    Refuses,
+    Silent,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum DatabaseEvent {
+    Restarts,
+    /// A person promotes it, and sends no client there.
+    Promoted,
+    /// Testers write to it whenever it takes writes.
+    TakesTestWrites,
+    RecreatedEmpty,
+    /// It restarts without its newest writes.
+    RestoredFromOlderDisk,
+    /// A person makes it read-only or writable, whatever its role.
+    ReadOnly(bool),
+    /// A person makes it a standby of this probe's server, and saves nothing.
+    Follows(ProbeName),
+    FullDisk(bool),
+    /// No copy can be made of the writes that only it has.
+    CannotBeSaved,
+    /// The daemon sees only what the provider's API says about this server and its copies.
+    Managed {
+        is_multi_az: bool,
+    },
+    Status(ManagedStatus),
+    /// The provider reports this much more lag than there is.
+    ReportsLag(Duration),
+}
+
+/// The state of a database that a provider runs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum ManagedStatus {
+    #[default]
+    Available,
+    /// It does not serve, and the provider has not noticed yet.
+    Unnoticed,
+    Rebooting,
+    Failed,
+    /// It does not serve, and the provider's API refuses our calls.
+    Throttled,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum ServiceEvent {
+    /// These probes fail or recover, and so does the application behind them.
+    Outage {
+        probes: Vec<ProbeName>,
+        is_up: bool,
+    },
+    Application(RegionName, ApplicationEvent),
+    /// Somebody points the record with this label, or else all traffic, to a region or to any other target.
+    RecordSet {
+        label: Option<String>,
+        to: RegionName,
+    },
+    /// People promote the databases, start the application and move every record.
+    MovedByHand(RegionName),
+    /// People promote the databases, and testers write to them.
+    Tested(RegionName),
+    /// The application has a pool, which looks a database up only when a connection breaks.
+    KeepsConnections,
+    /// The health check of the region with the traffic fails while the database refuses writes.
+    ChecksByWriting,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ApplicationEvent {
+    Broken(bool),
+    /// Only its health page fails, or works again.
+    PageBroken(bool),
+    /// A rolling restart, which only the health check notices.
+    Deployed,
+    Stops,
+    Starts,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum DaemonEvent {
+    /// It is killed, and it or another member goes on after this time.
+    Restarts(Duration),
+    Frozen(Duration),
+    Reloads,
+    HandsOver,
+    /// It restarts with the journal of so long ago.
+    RestoresState(Duration),
+    /// It restarts, and its journal knows this service by another name.
+    Renames(ServiceName),
+    /// A daemon with the same configuration and a journal of its own starts in this region.
+    SecondStarts(RegionName),
+    SecondStops,
+}
+
+/// What the person on call does about a request while customers are served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Temper {
+    Waits,
+    Denies,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,15 +268,29 @@ pub(super) enum TargetState {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Replication {
+    /// It lacks this much at once.
     Lag(Duration),
+    /// It receives nothing until it lacks this much.
+    FallsBehind(Duration),
+    /// A person has stopped it.
     Stopped,
+    /// Its source no longer has the log that it needs.
+    Broken,
     Synchronous,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StepBehavior {
-    /// It succeeds after its estimate.
+    /// It succeeds after its estimate, if it reaches its target.
+    Usual,
+    /// The same, even if its target is lost.
     Works,
+    /// Its target accepts it, and nothing happens.
+    HasNoEffect,
+    /// The same, and its provider reports a lack of capacity.
+    Stalls,
+    /// It takes effect, and its target never confirms that.
+    Unconfirmed,
     Takes(Duration),
     /// Its target refuses it for good.
     Fails,
@@ -201,6 +381,8 @@ pub(super) enum Claim {
         allowed: RangeInclusive<Duration>,
     },
     State(State),
+    /// The referee finds this rule unbroken, or else all of them.
+    Holds(Option<Rule>),
 }
 
 /// Selects the moves of services.
@@ -221,6 +403,7 @@ pub(super) enum MoveKind {
 pub(super) enum State {
     RunsIn { services: Vec<ServiceName>, region: RegionName },
     Protected { services: Vec<ServiceName>, is_protected: bool },
+    Served { services: Vec<ServiceName>, is_served: bool },
     Verdict { probe: ProbeName, health: Health },
 }
 

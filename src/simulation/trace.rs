@@ -57,7 +57,7 @@ pub(super) struct TraceEntry {
 }
 
 /// The entries of a simulation, in order.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Trace {
     /// The wall time at which the test starts.
     pub(super) origin: WallTime,

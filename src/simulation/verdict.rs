@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::history::History;
 use super::model::Model;
 use super::moves::{check_loss, moves};
 use super::player::Player;
@@ -30,7 +31,8 @@ pub(super) struct Verdict {
 }
 
 /// Checks an expectation at the current time.
-pub(super) fn check(expectation: &Expectation, player: &Player<'_>, model: &Model) -> Verdict {
+pub(super) fn check(expectation: &Expectation, history: &History<'_>) -> Verdict {
+    let (player, model) = (&history.player, history.player.model);
     let deadline = expectation.until.unwrap_or(player.elapsed());
     let without_entry =
         |is_met: bool, actual: &str| Verdict { is_met, at: deadline, actual: actual.to_owned(), service: None };
@@ -76,6 +78,15 @@ pub(super) fn check(expectation: &Expectation, player: &Player<'_>, model: &Mode
                 Verdict { service: Some(service.clone()), ..without_entry(result.is_ok(), actual) }
             });
             summarize(verdicts.collect()).unwrap_or_else(|| without_entry(false, "there is no service"))
+        }
+        Claim::Holds(rule) => {
+            let mut findings = history.findings().iter().map(|finding| (finding, finding.at.since(player.origin)));
+            match findings
+                .find(|(finding, at)| expectation.covers(*at) && rule.is_none_or(|rule| rule == finding.breach.rule()))
+            {
+                Some((finding, at)) => Verdict { is_met: false, at, actual: finding.to_string(), service: None },
+                None => without_entry(true, "the referee finds nothing"),
+            }
         }
         Claim::State(state) => check_state(state, player, model),
     }
@@ -339,6 +350,16 @@ fn check_state(state: &State, player: &Player<'_>, model: &Model) -> Verdict {
         State::Verdict { probe, health } => {
             let actual = engine.probe_status(player.now(), probe).map_or(Health::Unknown, |status| status.verdict);
             vec![verdict(actual == *health, format!("{probe} is {actual}"), None)]
+        }
+        State::Served { services, is_served } => {
+            let selected = player.world.services.iter().filter(|service| services.contains(&service.name));
+            let verdicts = selected.map(|service| {
+                let actual = player.world.are_all_served(service);
+                let text =
+                    format!("{} customers of {} are served", if actual { "all" } else { "not all" }, service.name);
+                verdict(actual == *is_served, text, Some(&service.name))
+            });
+            verdicts.collect()
         }
         State::RunsIn { services, region } => {
             let status = player.status();

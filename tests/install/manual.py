@@ -379,6 +379,8 @@ def ci(terminal: Terminal) -> None:
     for block in blocks("testing#In CI", "sh", "console"):
         terminal.follow(block)
     terminal.run("cat comment.md results.xml", "RPO … <testsuite")
+    terminal.write("repository/failoverd.toml", *blocks("random-histories", "toml"))
+    terminal.follow(*blocks("random-histories", "console"), fails=True)
 
 
 def manual_override(terminal: Terminal) -> None:

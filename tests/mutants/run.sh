@@ -38,7 +38,9 @@ mutate() {
   ((status == 0 || status == 3)) || failed=$status
 }
 
-mutate failoverd-kernel --cargo-arg={--lib,--test=engine,--test=sim}
+# The histories of declared services are tests of the main crate.
+mutate failoverd-kernel --test-package failoverd-kernel,failoverd --cargo-arg={--lib,--test=engine,--test=sim} \
+  -- -- --skip={tests::random::,cases::every_command::,cases::formats::,every_example_has_tests}
 mutate failoverd --no-default-features --features all-providers,crash-points --cargo-arg={--lib,--test=it} \
   -- -- store:: state:: --skip faults::
 exit "$failed"

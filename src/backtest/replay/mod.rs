@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use super::driver::{CLOCK_START, Driver, Environment, Evaluation, MIN_INTERVAL, unmapped_cause};
+use super::driver::{CLOCK_START, CallReply, Driver, Environment, Evaluation, MIN_INTERVAL, unmapped_cause};
 use super::history::{History, Point, Series};
 use kernel::Engine;
 use kernel::model::{
@@ -195,8 +195,8 @@ impl Environment for Replay<'_> {
         self.lanes[probe].attempt(now.wall.0)
     }
 
-    fn call(&mut self, call: &StepCall, _engine: &Engine, _now: Now) -> (CallOutcome, Duration) {
-        (immediate_success(call), Duration::ZERO)
+    fn call(&mut self, call: &StepCall, _waited: Duration, _engine: &Engine, _now: Now) -> CallReply {
+        CallReply::ends(immediate_success(call), Duration::ZERO)
     }
 
     fn record(&mut self, record: JournalRecord, _engine: &Engine) {

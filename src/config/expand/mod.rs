@@ -14,7 +14,7 @@ pub mod templates;
 use serde_json::Value;
 
 use self::references::References;
-pub(crate) use self::services::moves_database_record;
+pub(crate) use self::services::{Outlines, PartOutline, PartRole, moves_database_record};
 pub use self::steps::Order;
 pub(super) use self::steps::step_position;
 pub(crate) use self::targets::Roles;
@@ -22,29 +22,40 @@ use self::targets::TargetExpander;
 use kernel::model::Assignments;
 use providers::sdk::config::diagnostics::report::Report;
 
-/// Runs all expansions, with the roles that runs have `stored`. Returns the order of each plan's steps, the references
-/// that were replaced with samples, and the roles of the targets.
-pub(super) fn expand(tree: &mut Value, stored: &Assignments, report: &mut Report<'_>) -> (Order, References, Roles) {
-    let (generated, targets) = expand_declarations(tree, stored, report);
+/// What the expansions have learned besides the new tree.
+pub(super) struct Expansion {
+    /// The order of each plan's steps.
+    pub(super) order: Order,
+    /// The references that were replaced with samples.
+    pub(super) references: References,
+    pub(super) roles: Roles,
+    pub(super) outlines: Outlines,
+}
+
+/// Runs all expansions, with the roles that runs have `stored`.
+pub(super) fn expand(tree: &mut Value, stored: &Assignments, report: &mut Report<'_>) -> Expansion {
+    let targets = prepare_declarations(tree, stored, report);
+    let (generated, outlines) = services::expand(tree, report);
     aws_role::hoist_keys(tree, report);
     let mut order = expand_plans(tree, &generated, report);
     let roles = targets.expand(tree, &mut order, report);
     live_server::expand(tree, report);
     name_prefixes::expand(tree);
-    (order, references::extract(tree, report), roles)
+    Expansion { order, references: references::extract(tree, report), roles, outlines }
 }
 
 /// Expands `[each]` and declared services into tables that a user could have written. Returns the order of the steps
 /// in the generated plans.
 pub(super) fn expand_tables(tree: &mut Value, report: &mut Report<'_>) -> Order {
-    expand_declarations(tree, &Assignments::new(), report).0
+    prepare_declarations(tree, &Assignments::new(), report);
+    services::expand(tree, report).0
 }
 
-fn expand_declarations(tree: &mut Value, stored: &Assignments, report: &mut Report<'_>) -> (Order, TargetExpander) {
+fn prepare_declarations(tree: &mut Value, stored: &Assignments, report: &mut Report<'_>) -> TargetExpander {
     templates::expand(tree, report);
     let mut targets = TargetExpander::read(tree, stored, report);
     targets.fill_parts(tree, report);
-    (services::expand(tree, report), targets)
+    targets
 }
 
 /// Expands the `for_each` and `run_plan` steps of all plans, and adds a plan for each drill.

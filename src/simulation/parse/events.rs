@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::names::{InvalidSentence, Names, Parsed, duration, require};
-use super::orders;
+use super::{orders, parts, surroundings};
 use crate::simulation::model::is_initial;
-use crate::simulation::script::{Action, Replication, ScriptEvent, StepBehavior, TargetState, When};
+use crate::simulation::script::{Action, Replication, ScriptEvent, ServiceEvent, StepBehavior, TargetState, When};
 use kernel::model::execution::drill::is_or_comes_from;
 use kernel::model::{ProbeName, Role};
 
-const FORMS: [&str; 16] = [
+const FORMS: [&str; 29] = [
     "region REGION is down",
     "PROBE is down",
     "2m: PROBE is up",
@@ -27,6 +27,19 @@ const FORMS: [&str; 16] = [
     "after STEP: PROBE is up",
     "vantage VANTAGE is down",
     "daemon is isolated",
+    "daemon restarts",
+    "region REGION reboots",
+    "region REGION is cut off",
+    "link between REGION and REGION is down",
+    "router is silent",
+    "application of SERVICE is deployed in REGION",
+    "health page of SERVICE is down in REGION",
+    "traffic of SERVICE is set to REGION",
+    "service SERVICE is moved by hand to REGION",
+    "service SERVICE is tested in REGION",
+    "PROBE is recreated empty",
+    "on-call follows the pages",
+    "everything is repaired",
 ];
 
 /// Parses `[TIME: | after STEP: ]SENTENCE`.
@@ -48,10 +61,31 @@ pub(in crate::simulation) fn parse(sentence: &str, names: Names<'_>) -> Result<S
 
 fn parse_action(words: &[&str], names: Names<'_>) -> Parsed<Action> {
     let unknown = || InvalidSentence::unknown_form("an event", words, &FORMS);
+    for parse in [surroundings::parse, parts::parse] {
+        if let Some(action) = parse(words, names)? {
+            return Ok(action);
+        }
+    }
     // A probe or a step may have the name of a command.
     let is_statement = |rest: &[&str]| {
         matches!(rest, ["is", state, ..] if *state != "refused")
-            || matches!(rest, ["of" | "fails" | "lags" | "responds" | "stops" | "takes" | "hangs" | "works", ..])
+            || matches!(
+                rest,
+                [
+                    "of" | "fails"
+                        | "lags"
+                        | "responds"
+                        | "stops"
+                        | "takes"
+                        | "hangs"
+                        | "works"
+                        | "stalls"
+                        | "has"
+                        | "falls"
+                        | "resumes",
+                    ..
+                ]
+            )
     };
     let after_subject = if words.first() == Some(&"step") { words.get(2..) } else { words.get(1..) };
     if orders::is_command(words) && !after_subject.is_some_and(is_statement) {
@@ -86,7 +120,11 @@ fn parse_action(words: &[&str], names: Names<'_>) -> Parsed<Action> {
         }
         ["service", name, predicate @ ..] => {
             let is_about_replication = parse_replication(predicate)?.is_some();
-            (service_probes(name, region, is_about_replication, names)?, predicate)
+            let probes = service_probes(name, region, is_about_replication, names)?;
+            if let (["is", state @ ("up" | "down")], true) = (predicate, is_global) {
+                return Ok(Action::Service((*name).into(), ServiceEvent::Outage { probes, is_up: *state == "up" }));
+            }
+            (probes, predicate)
         }
         [name, predicate @ ..] if parse_state(predicate)?.is_some() || parse_replication(predicate)?.is_some() => {
             (vec![direct_probe(name, names)?], predicate)
@@ -121,6 +159,9 @@ fn parse_state(predicate: &[&str]) -> Parsed<Option<TargetState>> {
 fn parse_replication(predicate: &[&str]) -> Parsed<Option<Replication>> {
     Ok(Some(match predicate {
         ["lags", time @ ..] => Replication::Lag(duration(time)?),
+        ["falls", "too", "far", "behind"] => Replication::Broken,
+        ["falls", time @ .., "behind"] => Replication::FallsBehind(duration(time)?),
+        ["resumes", "replicating"] => Replication::FallsBehind(Duration::ZERO),
         ["stops", "replicating"] => Replication::Stopped,
         ["is", "synchronous"] => Replication::Synchronous,
         _ => return Ok(None),
@@ -134,6 +175,10 @@ fn parse_step(words: &[&str], names: Names<'_>) -> Parsed<Option<Action>> {
         ["fails"] => StepBehavior::Fails,
         ["fails", "once"] => StepBehavior::FailsTimes(1),
         ["fails", times, "times"] => StepBehavior::FailsTimes(count(times)?),
+        ["has", "no", "effect"] => StepBehavior::HasNoEffect,
+        ["stalls"] => StepBehavior::Stalls,
+        ["is", "not", "confirmed"] => StepBehavior::Unconfirmed,
+        ["is", "repaired"] => StepBehavior::Usual,
         ["hangs"] => StepBehavior::Hangs,
         ["takes", time @ ..] => StepBehavior::Takes(duration(time)?),
         _ => return Ok(None),
@@ -188,7 +233,7 @@ fn standbys(mut probes: Vec<ProbeName>, names: Names<'_>) -> Parsed<Vec<ProbeNam
     let paired: BTreeSet<&ProbeName> = pairs.map(|pair| &pair.standby).collect();
     let expects_replica =
         |probe: &ProbeName| names.0.traits.get(probe).is_some_and(|own| own.expect == Some(Role::Replica));
-    probes.retain(|probe| paired.contains(probe) || expects_replica(probe));
+    probes.retain(|probe| paired.contains(probe) || expects_replica(probe) || names.is_declared_database(probe));
     if probes.is_empty() {
         return Err(InvalidSentence::new("this is not a standby", "name a probe that is a `standby` in `replication`"));
     }

@@ -4,11 +4,12 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::names::{InvalidSentence, Names, Parsed, duration, require};
+use crate::simulation::rules::Rule;
 use crate::simulation::script::{Claim, Expectation, MoveKind, MovePattern, Pattern, Scope, State};
 use crate::simulation::trace::Kind;
 use kernel::model::{Health, ServiceName};
 
-const FORMS: [&str; 20] = [
+const FORMS: [&str; 22] = [
     "plan PLAN runs",
     "RECEIVER is paged by 2m",
     "service SERVICE is back within its RTO",
@@ -29,6 +30,8 @@ const FORMS: [&str; 20] = [
     "PROBE is down at 1m",
     "service SERVICE fails over to REGION",
     "service SERVICE loses at most 10s",
+    "service SERVICE is served at 5m",
+    "no rule is broken",
 ];
 
 /// The codes of the reasons for which a scenario whose condition is met does not act.
@@ -126,6 +129,17 @@ fn claim(occurs: bool, pattern: Pattern) -> Option<Claim> {
 
 fn parse_claim(words: &[&str], names: Names<'_>, affected: &[ServiceName]) -> Parsed<Option<Claim>> {
     Ok(match words {
+        ["no", "rule", "is", "broken"] | ["rule", _, "holds"] if names.0.outlines.is_empty() => {
+            return Err(InvalidSentence::new(
+                "the rules are about declared services, and there is none",
+                "expect something else",
+            ));
+        }
+        ["no", "rule", "is", "broken"] => Some(Claim::Holds(None)),
+        ["rule", name, "holds"] => {
+            require("rule", name, Rule::ALL.map(Rule::name))?;
+            Some(Claim::Holds(Rule::ALL.into_iter().find(|rule| rule.name() == *name)))
+        }
         ["no", "plan", "runs"] => claim(false, of_kinds(&[Kind::RunStarted])),
         ["no", "plan", "stops"] => claim(false, of_kinds(&[Kind::StepStopped])),
         ["no", "scenario", "triggers"] => claim(false, of_kinds(&[Kind::Triggered])),
@@ -260,6 +274,10 @@ fn parse_services(services: Vec<ServiceName>, predicate: &[&str], names: Names<'
         [_, "over", ..] => return Ok(parse_move(services, predicate, names)?.map(Claim::Moves)),
         ["runs" | "run" | "stays" | "stay", "in", region] => {
             Claim::State(State::RunsIn { services, region: names.region(region)? })
+        }
+        ["is" | "are", "served"] | ["is" | "are", "not", "served"] => {
+            services.iter().try_for_each(|service| names.declared_service(service.as_str()).map(drop))?;
+            Claim::State(State::Served { services, is_served: !predicate.contains(&"not") })
         }
         ["is" | "are", "protected"] => Claim::State(State::Protected { services, is_protected: true }),
         ["is" | "are", "unprotected"] | ["is" | "are", "not", "protected"] => {

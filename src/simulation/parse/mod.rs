@@ -4,3 +4,5 @@ pub(super) mod events;
 pub(super) mod expectations;
 pub(super) mod names;
 mod orders;
+mod parts;
+mod surroundings;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::config::expand::PartRole;
 use crate::simulation::model::Model;
 use crate::simulation::script::{DAEMON, Scope, StepRef};
 use kernel::model::{HumanDuration, Plan, ProbeName, RegionName, ScenarioName, ServiceName, Settings, Step, VantageId};
@@ -98,8 +99,28 @@ impl<'a> Names<'a> {
         self.settings().scenarios.iter().map(|scenario| &scenario.service).collect()
     }
 
-    pub(super) fn service(self, name: &str) -> Parsed<ServiceName> {
+    pub(in crate::simulation) fn service(self, name: &str) -> Parsed<ServiceName> {
         require("service", name, self.services().into_iter().map(ServiceName::as_str)).map(|()| name.into())
+    }
+
+    /// Returns the regions of a service that has an active one.
+    pub(super) fn regions_of(self, service: &ServiceName) -> &'a [RegionName] {
+        let placement = self.settings().service(service).and_then(|own| own.placement.as_ref());
+        placement.map_or(&[], |placement| &placement.regions)
+    }
+
+    pub(super) fn declared_service(self, name: &str) -> Parsed<ServiceName> {
+        let declared = self.0.outlines.keys().map(ServiceName::as_str);
+        require("declared service with one active region", name, declared).map(|()| name.into())
+    }
+
+    pub(super) fn is_declared_database(self, probe: &ProbeName) -> bool {
+        let Some(region) = self.0.region_of(probe) else { return false };
+        self.0.outlines.iter().any(|(service, parts)| {
+            parts
+                .iter()
+                .any(|part| matches!(part.role, PartRole::Database { .. }) && part.probe(service, region) == *probe)
+        })
     }
 
     pub(super) fn scenario(self, name: &str) -> Parsed<ScenarioName> {

@@ -1,7 +1,7 @@
 //! Parses the commands of operators. They are written as on the command line.
 
 use super::names::{InvalidSentence, Names, Parsed, duration, require};
-use crate::simulation::script::{Action, Order, Response, Scope, StepVerb};
+use crate::simulation::script::{Action, Order, Refused, Response, Scope, StepVerb};
 use kernel::OperatorCommand;
 use kernel::model::{Arguments, HumanDuration, MaintenanceScope, Mode, RunKind};
 
@@ -100,10 +100,14 @@ pub(super) fn is_command(words: &[&str]) -> bool {
     }
 }
 
-/// Parses `[failoverd] COMMAND [as NAME] [is refused]`.
+/// Parses `[failoverd] COMMAND [as NAME] [is refused | may be refused]`.
 pub(super) fn parse(words: &[&str], names: Names<'_>) -> Parsed<Action> {
     let words = words.strip_prefix(&["failoverd"]).unwrap_or(words);
-    let (words, is_refused) = words.strip_suffix(&["is", "refused"]).map_or((words, false), |rest| (rest, true));
+    let (words, is_refused) = match words {
+        [command @ .., "is", "refused"] => (command, Refused::Yes),
+        [command @ .., "may", "be", "refused"] => (command, Refused::Maybe),
+        command => (command, Refused::No),
+    };
     let (arguments, mut options) = Options::split(words)?;
     let (arguments, by) = match arguments.as_slice() {
         [rest @ .., "as", name] => (rest, *name),

@@ -1,15 +1,41 @@
 //! Tests of `failoverd test` and `check --what-if`. The test files beside this one must pass too.
 
+mod cases;
+mod random;
+mod shapes;
+
 use std::path::{Path, PathBuf};
 
 use super::file::{SUFFIX, TestFile};
+use super::history::History;
 use super::model::Model;
 use super::runner::{TestResult, run};
+use super::trace::Kind;
 use super::what_if::{Judgement, what_if};
+use crate::cli::advice::read_command;
 use crate::config::{LoadOptions, load};
 
 fn path(relative: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(relative)
+}
+
+fn env_number(variable: &str) -> Option<u64> {
+    std::env::var(variable).ok().map(|text| text.parse().expect("a number"))
+}
+
+/// A full run also makes the ledgers compress their values early, as only a long history would.
+fn choose_packing() {
+    #[cfg(feature = "sabotage")]
+    if env_number("SIM_FULL").is_some() {
+        kernel::model::sabotage::pack_early();
+    }
+}
+
+/// Returns a line for each event, decision, finished step and notice.
+fn timeline(history: &History<'_>) -> String {
+    let entries = history.player.trace().entries.iter().filter(|entry| entry.kind != Kind::StepStarted);
+    let mark = |kind| if kind == Kind::Given { "> " } else { "" };
+    entries.map(|entry| format!("{:7.1} {}{}\n", entry.at.as_secs_f64(), mark(entry.kind), entry.text)).collect()
 }
 
 fn model(config: &Path) -> Model {
@@ -24,7 +50,7 @@ fn assert_passes(file: &Path) {
     let tests = TestFile::read(file).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
     let model = model(&tests.config(None));
     for test in tests.tests(&model).unwrap_or_else(|diagnostics| panic!("{diagnostics}")) {
-        let result = run(&test, &model);
+        let result = run(&test, &model, read_command);
         assert!(result.passed, "{}: {}: {:#?}", file.display(), test.name, result.checks);
     }
 }
@@ -41,7 +67,7 @@ fn run_one(model: &Model, given: &str, expect: &str) -> Result<TestResult, Strin
     let given: Vec<&str> = given.split(';').map(str::trim).filter(|event| !event.is_empty()).collect();
     let text = format!("[[test]]\nname = \"t\"\nfor = \"3m\"\ngiven = {given:?}\nexpect = [{expect:?}]\n");
     let tests = TestFile::parse(Path::new("t.test.toml"), &text).and_then(|file| file.tests(model));
-    tests.map(|tests| run(&tests[0], model)).map_err(|diagnostics| diagnostics.to_string())
+    tests.map(|tests| run(&tests[0], model, read_command)).map_err(|diagnostics| diagnostics.to_string())
 }
 
 #[test]

@@ -2,7 +2,6 @@
 //! failures that no scenario covers and the moves that are needless.
 
 mod play;
-mod slice;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,10 +9,10 @@ use std::time::Duration;
 use serde::Serialize;
 
 use self::play::{Until, at_start, is_move, is_moving, play, prepare, recovery_after, set_probes};
-use self::slice::{Slicer, probes_of};
 use super::model::{Model, is_initial};
 use super::player::Player;
 use super::script::{Action, Claim, Expectation, TargetState};
+use super::slice::{Slicer, probes_of};
 use super::trace::{Kind, name_run};
 use super::verdict::{Recovery, recovery, unhandled_incidents};
 use kernel::journal::state::run::RunLedger;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::simulation::daemons::Setup;
 use crate::simulation::model::{Model, is_initial};
 use crate::simulation::player::{DEFAULT_START, Player};
 use crate::simulation::script::{
@@ -104,7 +105,7 @@ pub(super) fn prepare<'a>(model: &'a Model, settings: Settings, events: Vec<Scri
     let failed: BTreeSet<ProbeName> = events.iter().flat_map(|event| event.action.failing_probes()).cloned().collect();
     let decided_by = decision_time(model, &settings, &failed);
     let events: Vec<ScriptEvent> = assumptions(model, &settings, &failed).into_iter().chain(events).collect();
-    let mut player = Player::new(model, settings, &events, DEFAULT_START);
+    let mut player = Player::new(model, settings, &events, DEFAULT_START, Setup::default());
     player.run_warm_up();
     (player, decided_by)
 }
@@ -171,6 +172,6 @@ fn respond(player: &mut Player<'_>) {
     }
     for order in orders {
         // A refusal shows in the result, as a service that is not back.
-        let _refusal = player.issue("operator", &order);
+        let _refusal = player.issue("operator", &order, &mut ());
     }
 }

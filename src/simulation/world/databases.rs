@@ -1,55 +1,62 @@
-//! Simulated database servers: their roles, their log positions and the replication between them.
-//!
-//! The primary that serves accepts writes all the time, so a log position is the time of the newest write in
-//! milliseconds.
+//! Simulated database servers: their roles, their writes and the replication between them.
 
 use std::collections::HashMap;
+use std::ops::{Index, IndexMut};
 use std::time::Duration;
 
+use super::network::Network;
+use super::server::{Access, Server, ServerId, Software, Stream};
+use super::writes::{Span, Writes};
 use crate::simulation::model::{Model, ServerAddress, is_initial};
 use crate::simulation::script::Replication;
-use kernel::model::{Epoch, Follower, Lag, MonoTime, ProbeFacts, ProbeName, Role, ScenarioSettings, Settings};
+use kernel::model::{MonoTime, ProbeName, Role, ScenarioSettings, Settings};
 
-/// The index of a server.
-pub(super) type ServerId = usize;
+/// The age of the disk from which a server is restored.
+const OLDER_DISK_AGE: Duration = Duration::from_secs(10 * 60);
 
-#[derive(Debug, Default)]
-struct Server {
-    /// The probe whose state is that of the server. Other probes of the same address may check something else.
-    probe: Option<ProbeName>,
-    is_down: bool,
-    is_fenced: bool,
-    /// The highest epoch under which a step has changed it.
-    epoch: u64,
-    /// The server that it replicates from; `None` for a primary.
-    source: Option<ServerId>,
-    /// The server that was promoted in its place, which gets the writes.
-    successor: Option<ServerId>,
-    offset: u64,
-    /// The history of its log. A promotion starts a new one.
-    history: u64,
-    promoted_at: Option<u64>,
-    lag: Duration,
-    is_stopped: bool,
-    /// The standbys that its commits wait for.
-    waits_for: Vec<ServerId>,
-    /// The time of each of its promotions, and the span of the writes that it lacked.
-    losses: Vec<(MonoTime, Duration)>,
+/// A primary and its copies.
+#[derive(Clone, Debug, Default)]
+pub(in crate::simulation) struct Cluster {
+    /// The server that was last promoted in order to serve.
+    primary: ServerId,
+    /// The writes that clients were promised.
+    pub(in crate::simulation) acknowledged: Writes,
+    /// The writes that were saved before a server was overwritten.
+    pub(in crate::simulation) saved: Writes,
+    /// The writes of which a disk or a person has destroyed a copy.
+    pub(in crate::simulation) destroyed: Writes,
 }
 
 /// All database servers.
-#[derive(Debug, Default)]
-pub(super) struct Databases {
-    servers: Vec<Server>,
+#[derive(Clone, Debug, Default)]
+pub(in crate::simulation) struct Databases {
+    pub(in crate::simulation) servers: Vec<Server>,
+    /// Each is at the index of its first primary.
+    clusters: Vec<Cluster>,
     by_probe: HashMap<ProbeName, ServerId>,
     by_address: HashMap<ServerAddress, ServerId>,
+    by_identity: HashMap<String, ServerId>,
     histories: u64,
-    /// The time to which the log positions have advanced.
+    /// The time up to which the writes are made.
     now: MonoTime,
 }
 
-fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+impl Index<ServerId> for Databases {
+    type Output = Server;
+
+    fn index(&self, server: ServerId) -> &Server {
+        &self.servers[server]
+    }
+}
+
+impl IndexMut<ServerId> for Databases {
+    fn index_mut(&mut self, server: ServerId) -> &mut Server {
+        &mut self.servers[server]
+    }
+}
+
+fn millis(time: MonoTime) -> u64 {
+    time.0 / 1_000_000
 }
 
 impl Databases {
@@ -80,30 +87,42 @@ impl Databases {
         databases
     }
 
-    fn add(&mut self, model: &Model, probe: &ProbeName) -> ServerId {
-        let address = model.traits.get(probe).and_then(|traits| traits.address.as_ref());
-        let known = self.behind(probe).or_else(|| address.and_then(|address| self.at(address)));
-        let server = known.unwrap_or(self.servers.len());
+    /// Returns the server of a probe, which is created if it is new.
+    pub(super) fn add(&mut self, model: &Model, probe: &ProbeName) -> ServerId {
+        let traits = model.traits.get(probe);
+        let address = traits.and_then(|traits| traits.address.as_ref());
+        let known = self.behind(probe).or_else(|| self.at(address?));
+        let known = known.or_else(|| self.by_identity.get(&traits?.identity).copied());
+        let server = known.unwrap_or_else(|| self.add_unwatched());
         if known.is_none() {
-            self.servers.push(Server { probe: Some(probe.clone()), ..Server::default() });
+            self[server].probe = Some(probe.clone());
+            self[server].region = model.region_of(probe).cloned();
             self.by_address.extend(address.map(|address| (address.clone(), server)));
+            self.by_identity.extend(traits.map(|traits| (traits.identity.clone(), server)));
         }
         self.by_probe.insert(probe.clone(), server);
         server
     }
 
-    /// Makes a server a standby at the start. A primary that no probe watches never fails.
-    fn connect(&mut self, standby: ServerId, primary: Option<ServerId>) {
-        if self.servers[standby].source.is_some() || primary.is_some_and(|primary| self.serving(primary) == standby) {
-            return;
-        }
-        self.servers[standby].source = Some(primary.unwrap_or(self.servers.len()));
-        if primary.is_none() {
-            self.servers.push(Server::default());
-        }
+    fn add_unwatched(&mut self) -> ServerId {
+        let server = self.servers.len();
+        self.servers.push(Server { cluster: server, ..Server::default() });
+        self.clusters.push(Cluster { primary: server, ..Cluster::default() });
+        server
     }
 
-    pub(super) fn behind(&self, probe: &ProbeName) -> Option<ServerId> {
+    /// Makes a server a standby at the start. A primary that no probe watches never fails.
+    pub(super) fn connect(&mut self, standby: ServerId, primary: Option<ServerId>) {
+        if self[standby].source.is_some() || primary.is_some_and(|primary| self.serving(primary) == standby) {
+            return;
+        }
+        let primary = primary.unwrap_or_else(|| self.add_unwatched());
+        (self[standby].source, self[standby].access) = (Some(primary), Access::ReadOnly);
+        let cluster = self[primary].cluster;
+        self.servers.iter_mut().filter(|own| own.cluster == standby).for_each(|own| own.cluster = cluster);
+    }
+
+    pub(in crate::simulation) fn behind(&self, probe: &ProbeName) -> Option<ServerId> {
         self.by_probe.get(probe).copied()
     }
 
@@ -112,49 +131,93 @@ impl Databases {
     }
 
     pub(super) fn probe_of(&self, server: ServerId) -> Option<&ProbeName> {
-        self.servers[server].probe.as_ref()
+        self[server].probe.as_ref()
     }
 
-    pub(super) fn losses(&self, server: ServerId) -> &[(MonoTime, Duration)] {
-        &self.servers[server].losses
+    pub(in crate::simulation) fn cluster(&self, server: ServerId) -> &Cluster {
+        &self.clusters[self[server].cluster]
     }
 
-    pub(super) fn is_down(&self, server: ServerId) -> bool {
-        self.servers[server].is_down
+    fn cluster_mut(&mut self, server: ServerId) -> &mut Cluster {
+        &mut self.clusters[self.servers[server].cluster]
     }
 
-    /// Returns the primary that gets the writes of the server's cluster.
-    pub(super) fn serving(&self, mut server: ServerId) -> ServerId {
-        while let Some(next) = self.servers[server].source.or(self.servers[server].successor) {
-            server = next;
-        }
-        server
+    /// Returns the other servers of a server's cluster.
+    pub(super) fn peers(&self, server: ServerId) -> Vec<ServerId> {
+        (0..self.servers.len())
+            .filter(|other| *other != server && self[*other].cluster == self[server].cluster)
+            .collect()
     }
 
-    fn is_streaming(&self, server: ServerId) -> bool {
-        let own = &self.servers[server];
-        let source = own.source.map(|source| &self.servers[source]);
-        !own.is_down && !own.is_stopped && source.is_some_and(|source| !source.is_down && source.history == own.history)
+    /// Returns the primary that is meant to get the writes of the server's cluster.
+    pub(super) fn serving(&self, server: ServerId) -> ServerId {
+        self.cluster(server).primary
     }
 
-    /// Returns a server's log position at `now`, provided that nothing has changed since the last advance.
-    fn offset(&self, server: ServerId, now: MonoTime) -> u64 {
-        let (own, clock) = (&self.servers[server], millis(now.since(MonoTime::ZERO)));
-        match own.source {
-            Some(source) if self.is_streaming(server) => {
-                self.offset(source, now).min(clock.saturating_sub(millis(own.lag)))
-            }
-            None if !own.is_down && !own.is_fenced && own.successor.is_none() => clock,
-            _ => own.offset,
-        }
+    /// Returns the source of a standby that is connected to it.
+    pub(super) fn connected_source(&self, server: ServerId) -> Option<&Server> {
+        let own = &self[server];
+        let source = &self[own.source?];
+        let is_connected = !own.is_down && !source.is_down && !own.is_cut_from_source;
+        (is_connected && own.stream == Stream::Running && !own.is_disk_full).then_some(source)
     }
 
-    /// Stores the log positions at `now`. It must precede every change.
+    pub(in crate::simulation) fn is_streaming(&self, server: ServerId) -> bool {
+        let own = &self[server];
+        self.connected_source(server)
+            .is_some_and(|source| source.history == own.history && own.log.is_prefix_of(&source.log))
+    }
+
+    /// Makes the writes up to `now`, and replicates them. It must precede every change.
     pub(super) fn advance(&mut self, now: MonoTime) {
-        if now > self.now {
-            self.now = now;
-            for server in 0..self.servers.len() {
-                self.servers[server].offset = self.offset(server, now);
+        if now <= self.now {
+            return;
+        }
+        let (from, to) = (millis(self.now), millis(now));
+        self.now = now;
+        for (server, own) in self.servers.iter_mut().enumerate() {
+            let cluster = &mut self.clusters[own.cluster];
+            let has_clients = own.has_clients || (own.software == Software::Undeclared && cluster.primary == server);
+            if own.takes_writes() && (has_clients || own.has_testers) {
+                own.log.push(Span { server, from, to });
+                if has_clients {
+                    cluster.acknowledged.push(Span { server, from, to });
+                }
+            }
+        }
+        (0..self.servers.len()).for_each(|server| self.replicate(server));
+    }
+
+    fn replicate(&mut self, server: ServerId) {
+        let Some(source) = self[server].source.filter(|_| self.is_streaming(server)) else { return };
+        self.replicate(source);
+        let mut log = self[source].log.clone();
+        log.truncate(millis(self.now.minus(self[server].lag)).max(self[server].log.end()));
+        self[server].log = log;
+        if self[server].software != Software::Undeclared {
+            self[server].epoch = self[server].epoch.max(self[source].epoch);
+        }
+    }
+
+    /// Does what the servers and their agents do by themselves after a change.
+    pub(super) fn react(&mut self, network: &Network) {
+        for server in 0..self.servers.len() {
+            let own = &self[server];
+            let reaches = |other: ServerId| network.are_linked(own.place(), self[other].place());
+            if let Some(source) = own.source {
+                self[server].is_cut_from_source = !reaches(source);
+                let is_connected = self.connected_source(server).is_some();
+                if self[server].software.is_redis() && is_connected && !self.is_streaming(server) {
+                    self.follow_without_saving(server, source);
+                }
+            } else if own.access == Access::Held && own.software == Software::PostgresWithAgent && own.answers() {
+                let confirms = |peer: ServerId| {
+                    let other = &self[peer];
+                    reaches(peer) && other.answers() && other.source.is_some() && other.log.is_prefix_of(&own.log)
+                };
+                if self.peers(server).into_iter().all(confirms) {
+                    self[server].access = Access::Writable;
+                }
             }
         }
     }
@@ -180,50 +243,110 @@ impl Databases {
         if state == Replication::Synchronous {
             self.servers[source].waits_for.push(server);
         }
-        self.servers[server].is_stopped = state == Replication::Stopped;
-        self.servers[server].lag = if let Replication::Lag(lag) = state { lag } else { Duration::ZERO };
-        self.servers[server].offset = self.offset(server, self.now);
+        let (now, is_streaming) = (self.now, self.is_streaming(server));
+        let own = &mut self[server];
+        (own.stream, own.lag) = match state {
+            _ if own.stream == Stream::Broken => return,
+            Replication::Lag(lag) | Replication::FallsBehind(lag) => (Stream::Running, lag),
+            Replication::Stopped => (Stream::Stopped, Duration::ZERO),
+            Replication::Broken => (Stream::Broken, Duration::ZERO),
+            Replication::Synchronous => (Stream::Running, Duration::ZERO),
+        };
+        if let (Replication::Lag(lag), true) = (state, is_streaming) {
+            own.log.truncate(millis(now.minus(lag)));
+        }
+        self.replicate(server);
     }
 
-    pub(super) fn set_fenced(&mut self, server: ServerId, is_fenced: bool) {
-        self.servers[server].is_fenced = is_fenced && self.servers[server].source.is_none();
-    }
-
-    pub(super) fn store_epoch(&mut self, server: ServerId, epoch: Epoch) {
-        self.servers[server].epoch = self.servers[server].epoch.max(epoch.0);
-    }
-
-    /// Makes a server the one that gets the writes. Returns the primary that it replaces.
-    pub(super) fn promote(&mut self, server: ServerId) -> Option<ServerId> {
-        let former = Some(self.serving(server)).filter(|former| *former != server);
+    /// Makes a server a primary of its own.
+    pub(super) fn detach(&mut self, server: ServerId) {
         self.histories += 1;
-        let newest = self.servers[former.unwrap_or(server)].offset;
         let own = &mut self.servers[server];
-        own.losses.push((self.now, Duration::from_millis(newest.saturating_sub(own.offset))));
         if own.source.take().is_some() {
-            (own.history, own.promoted_at) = (self.histories, Some(own.offset));
+            (own.history, own.promoted_at) = (self.histories, Some(own.log.count()));
         }
-        (own.successor, own.is_fenced) = (None, false);
-        self.servers[former?].successor = Some(server);
-        former
+        (own.access, own.stream, own.lag) = (Access::Writable, Stream::Running, Duration::ZERO);
     }
 
-    /// Makes a server a standby of the primary that gets the writes.
-    pub(super) fn follow(&mut self, server: ServerId) {
-        let primary = self.serving(server);
-        if primary != server {
-            let (offset, history) = (self.servers[primary].offset, self.servers[primary].history);
-            let own = &mut self.servers[server];
-            let (probe, is_down, losses) = (own.probe.take(), own.is_down, std::mem::take(&mut own.losses));
-            *own = Server { probe, losses, is_down, source: Some(primary), offset, history, ..Server::default() };
+    /// Makes a server the one that is meant to get the writes.
+    pub(super) fn promote(&mut self, server: ServerId) {
+        let loss = (self.now, self[self.serving(server)].log.without(&self[server].log).duration());
+        self[server].losses.push(loss);
+        self.detach(server);
+        self.cluster_mut(server).primary = server;
+    }
+
+    /// Makes a server a standby, and saves the writes that its source lacks.
+    pub(super) fn follow(&mut self, server: ServerId, source: ServerId) {
+        let stranded = self.overwrite(server, source);
+        self[server].stranded = stranded.count();
+        self.cluster_mut(server).saved.add(&stranded);
+    }
+
+    pub(super) fn follow_without_saving(&mut self, server: ServerId, source: ServerId) {
+        let stranded = self.overwrite(server, source);
+        self.cluster_mut(server).destroyed.add(&stranded);
+    }
+
+    /// Returns the writes that the server no longer has.
+    fn overwrite(&mut self, server: ServerId, source: ServerId) -> Writes {
+        if std::iter::successors(Some(source), |own| self[*own].source).any(|upstream| upstream == server) {
+            return Writes::default();
         }
+        if self.serving(server) == server {
+            self.cluster_mut(server).primary = source;
+        }
+        let (old, primary) = (std::mem::take(&mut self[server]), &self[source]);
+        let stranded = old.log.without(&primary.log);
+        self[server] = Server {
+            access: Access::ReadOnly,
+            has_testers: false,
+            log: primary.log.clone(),
+            history: primary.history,
+            system: primary.system,
+            promoted_at: None,
+            epoch: if old.software == Software::Undeclared { old.epoch } else { primary.epoch },
+            source: Some(source),
+            stream: Stream::Running,
+            lag: Duration::ZERO,
+            waits_for: Vec::new(),
+            stranded: 0,
+            disconnects: old.disconnects + u32::from(old.software == Software::PostgresWithAgent),
+            ..old
+        };
+        stranded
+    }
+
+    /// Replaces a server with a primary that has no data.
+    pub(super) fn recreate_empty(&mut self, server: ServerId) {
+        self.destroy_from(server, 0);
+        self.detach(server);
+        let own = &mut self.servers[server];
+        (own.history, own.system) = (self.histories, self.histories);
+        (own.promoted_at, own.epoch) = Default::default();
+    }
+
+    /// Restarts a server from a disk that lacks its newest writes, but knows of its promotion.
+    pub(super) fn restore_older_disk(&mut self, server: ServerId) {
+        let own = &self[server];
+        let since_promotion = Duration::from_millis(own.log.count().saturating_sub(own.promoted_at.unwrap_or(0)));
+        let age = millis(MonoTime::ZERO + OLDER_DISK_AGE.min(since_promotion));
+        self.destroy_from(server, own.log.end().saturating_sub(age));
+    }
+
+    fn destroy_from(&mut self, server: ServerId, time: u64) {
+        let before = self[server].log.clone();
+        self[server].log.truncate(time);
+        self[server].restart();
+        let destroyed = before.without(&self[server].log);
+        self.cluster_mut(server).destroyed.add(&destroyed);
     }
 
     /// Adds a healthy server and returns it. It replaces or follows the primary of `former`.
     pub(super) fn create(&mut self, former: ServerId, is_primary: bool) -> ServerId {
-        let (server, primary) = (self.servers.len(), self.serving(former));
-        self.servers.push(Server { source: Some(primary), ..Server::default() });
-        self.follow(server);
+        let server = self.add_unwatched();
+        self[server].cluster = self[former].cluster;
+        self.follow(server, self.serving(former));
         if is_primary {
             self.promote(server);
         }
@@ -236,35 +359,6 @@ impl Databases {
         self.by_address.extend(address.map(|address| (address, server)));
         if is_main {
             self.servers[server].probe = Some(probe.clone());
-        }
-    }
-
-    /// Returns the state that a server reports.
-    pub(super) fn facts(&self, server: ServerId, now: MonoTime) -> ProbeFacts {
-        let (own, offset) = (&self.servers[server], self.offset(server, now));
-        let identity = |server: ServerId| Follower { name: Some(server.to_string()), slot: None };
-        let mut common =
-            ProbeFacts { offset: Some(offset), history: Some(own.history.to_string()), ..ProbeFacts::default() };
-        common.epoch = Some(Epoch(own.epoch));
-        let Some(source) = own.source else {
-            return ProbeFacts {
-                role: Some(Role::Primary),
-                read_only: Some(own.is_fenced),
-                promoted_at: own.promoted_at,
-                synchronous: Some(!own.waits_for.is_empty()),
-                waits_for: own.waits_for.iter().copied().map(identity).collect(),
-                ..common
-            };
-        };
-        let is_streaming = self.is_streaming(server);
-        let time = Duration::from_millis(self.offset(source, now).saturating_sub(offset));
-        ProbeFacts {
-            role: Some(Role::Replica),
-            streaming: Some(is_streaming),
-            lag: is_streaming.then_some(Lag { time, bytes: None }),
-            last_message: is_streaming.then_some(Duration::ZERO),
-            follower: Some(identity(server)),
-            ..common
         }
     }
 }

@@ -1,51 +1,90 @@
-//! The simulated world around the engine: the targets of probes, databases, the targets of steps, and other vantages.
+//! The simulated world around the engine. It answers probes and calls, and never asks a daemon what is true.
+//!
+//! `databases`, `services`, `network`, `targets` and `vantages` hold its state, and `clients` derives who is served.
+//! A script changes it through `events`. A daemon reads it through `probes`, and changes it through `steps`.
 
 mod changes;
+mod clients;
 mod databases;
+mod events;
+mod impact;
+mod network;
+pub(super) mod probes;
 mod roles;
+pub(super) mod server;
+pub(super) mod services;
 mod steps;
 mod targets;
 mod vantages;
+mod watched;
+pub(super) mod work;
+pub(super) mod writes;
 
-use std::collections::BTreeSet;
-use std::time::Duration;
+use std::collections::BTreeMap;
 
-use self::changes::{Change, StepImpact, traffic_move};
 use self::databases::Databases;
+use self::network::Network;
 use self::roles::Roles;
-use self::steps::Steps;
+use self::services::{Record, Service};
 use self::targets::Targets;
 use self::vantages::Vantage;
+use self::watched::Watched;
+use self::work::{Accepted, Steps};
 use super::model::Model;
-use super::script::{Action, DAEMON, ScriptEvent, TargetState, When};
+use super::script::{DAEMON, ScriptEvent, When};
 use super::trace::{Kind, Trace};
-use crate::backtest::driver::Environment;
 use kernel::model::{
-    CallOutcome, EffectKind, JournalEntry, JournalRecord, MonoTime, Notice, Now, ProbeName, ProbeObservation,
-    RegionName, RunResult, Settings, StepCall, VantageId, WallTime,
+    EffectKind, JournalEntry, JournalRecord, MonoTime, Notice, Now, ProbeName, RegionName, RunResult, Settings,
+    VantageId, WallTime,
 };
-use kernel::plan::checked_route;
-use kernel::plan::layout::is_in;
 use kernel::{Engine, EngineEvent};
 
 /// Maximum number of entries in a trace. A simulation ends there, so that its memory is bounded.
 pub(super) const MAX_TRACE_ENTRIES: usize = 1_000_000;
 
-/// Everything outside the engine.
+/// One of the daemons.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Seat {
+    Leader,
+    /// Another member of the leader's cluster.
+    Follower,
+    /// A daemon in this region that has a journal of its own.
+    Second(RegionName),
+}
+
+impl Seat {
+    pub(super) fn place(&self) -> &str {
+        match self {
+            Self::Leader | Self::Follower => DAEMON,
+            Self::Second(region) => region.as_str(),
+        }
+    }
+
+    pub(super) fn is_second(&self) -> bool {
+        matches!(self, Self::Second(_))
+    }
+}
+
+/// Everything outside the daemons.
+#[derive(Clone)]
 pub(super) struct World<'a> {
-    model: &'a Model,
+    pub(super) model: &'a Model,
     /// The name of the daemon's own vantage.
     name: VantageId,
+    pub(super) now: MonoTime,
+    pub(super) network: Network,
+    pub(super) databases: Databases,
+    pub(super) services: Vec<Service>,
+    pub(super) records: Vec<Record>,
     targets: Targets,
-    databases: Databases,
-    steps: Steps,
+    watched: Vec<Watched<'a>>,
+    pub(super) steps: Steps,
+    /// The times at which something changes by itself, with the work that ends then.
+    pending: BTreeMap<MonoTime, Vec<Accepted>>,
     roles: Roles,
     /// True after a record that may have changed the roles of targets.
     are_roles_due: bool,
     vantages: Vec<Vantage>,
-    /// The regions and zones that are lost.
-    pub(super) lost: BTreeSet<String>,
-    is_isolated: bool,
     pub(super) trace: Trace,
     /// The events that wait for a step.
     pub(super) waiting: Vec<ScriptEvent>,
@@ -56,65 +95,67 @@ pub(super) struct World<'a> {
 impl<'a> World<'a> {
     /// Creates a healthy world. `origin` is the time from which the trace counts.
     pub(super) fn new(model: &'a Model, settings: &Settings, now: Now, origin: WallTime) -> Self {
-        Self {
+        let mut databases = Databases::new(model, settings);
+        let (services, records) = services::create(model, settings, &mut databases);
+        let mut world = Self {
             model,
             name: settings.name.clone(),
+            now: MonoTime::ZERO,
+            network: Network::default(),
+            watched: watched::watched(model, settings, &services),
+            databases,
+            services,
+            records,
             targets: Targets::new(settings),
-            databases: Databases::new(model, settings),
             steps: Steps::default(),
+            pending: BTreeMap::new(),
             roles: Roles::default(),
             are_roles_due: false,
             vantages: Vantage::all(settings, now),
-            lost: BTreeSet::new(),
-            is_isolated: false,
             trace: Trace::new(origin),
             waiting: Vec::new(),
             triggered: Vec::new(),
-        }
+        };
+        world.react();
+        world.advance(now.mono);
+        world
     }
 
-    /// Applies an action of the script, unless it is a command.
-    pub(super) fn apply(&mut self, action: &Action, now: MonoTime) {
-        self.complete_changes(now);
+    /// Lets the time pass until `now`.
+    pub(super) fn advance(&mut self, now: MonoTime) {
+        while let Some(due) = self.pending.first_entry().filter(|entry| *entry.key() <= now) {
+            let (at, finished) = due.remove_entry();
+            self.now = self.now.max(at);
+            self.databases.advance(at);
+            finished.iter().for_each(|work| self.finish_work(work));
+            self.react();
+        }
+        self.now = self.now.max(now);
         self.databases.advance(now);
-        match action {
-            Action::Probes { probes, state, seen_from: None } => self.set_targets(probes, *state),
-            Action::Probes { probes, state, seen_from: Some(vantage) } => {
-                let vantage = if vantage.as_str() == DAEMON { &self.name } else { vantage };
-                probes.iter().for_each(|probe| self.targets.set(probe, *state, Some(vantage)));
-            }
-            Action::Place { name, probes, is_up } => {
-                let probes = self.roles.probes_in(name, probes);
-                self.set_targets(&probes, if *is_up { TargetState::Up } else { TargetState::Down });
-                let vantages = self.vantages.iter_mut().filter(|vantage| is_in(&vantage.identity.domain, name));
-                vantages.for_each(|vantage| vantage.is_up = *is_up);
-                self.lost.remove(name);
-                if !*is_up {
-                    self.lost.insert(name.clone());
-                }
-            }
-            Action::Vantage { name, is_up } => {
-                let vantages = self.vantages.iter_mut().filter(|vantage| vantage.identity.name == *name);
-                vantages.for_each(|vantage| vantage.is_up = *is_up);
-            }
-            Action::Isolation { is_isolated } => self.is_isolated = *is_isolated,
-            Action::Replication { probes, state } => {
-                for probe in probes {
-                    if let Some(server) = self.databases.behind(probe) {
-                        self.databases.set_replication(server, *state);
-                    }
-                }
-            }
-            Action::Step(step, behavior) => self.steps.set_behavior(step.clone(), *behavior),
-            Action::Command { .. } => {}
-        }
     }
 
-    fn set_targets(&mut self, probes: &[ProbeName], state: TargetState) {
-        for probe in probes {
-            self.targets.set(probe, state, None);
-            self.databases.set_down(probe, state == TargetState::Down);
-        }
+    /// Lets servers and clients react to a change.
+    fn react(&mut self) {
+        self.databases.react(&self.network);
+        self.connect_clients();
+    }
+
+    /// True if something will change by itself, such as the answer of a resolver.
+    pub(super) fn is_changing(&self) -> bool {
+        !self.pending.is_empty()
+    }
+
+    fn react_at(&mut self, at: MonoTime) {
+        self.pending.entry(at).or_default();
+    }
+
+    fn is_isolated(&self, seat: &Seat) -> bool {
+        !seat.is_second() && self.network.is_daemon_isolated()
+    }
+
+    /// True if the script has left the probe's target healthy.
+    pub(super) fn is_left_alone(&self, probe: &ProbeName) -> bool {
+        self.targets.is_up(probe)
     }
 
     /// Follows the roles of targets. Returns the event that gives the engine the new servers.
@@ -124,94 +165,32 @@ impl<'a> World<'a> {
         if !std::mem::take(&mut self.are_roles_due) {
             return None;
         }
-        self.complete_changes(now.mono);
-        self.databases.advance(now.mono);
+        self.advance(now.mono);
         let stored = source.roles.stored_in(engine.ledger());
         let settings = self.roles.follow(source, stored, engine.settings(), &mut self.targets, &mut self.databases)?;
+        self.services.iter_mut().for_each(|service| service.follow_probes(&mut self.databases));
+        self.react();
         Some(EngineEvent::Reload(Box::new(settings)))
     }
 
     /// Returns the ballots that reach the daemon.
     pub(super) fn ballots(&mut self, now: Now) -> Vec<EngineEvent> {
-        let is_connected = !self.is_isolated;
-        let voters = self.vantages.iter_mut().filter(|vantage| vantage.is_up && is_connected);
+        let is_connected = |vantage: &Vantage| self.network.are_linked(DAEMON, vantage.identity.domain.as_str());
+        let voters = self.vantages.iter_mut().filter(|vantage| vantage.is_up && is_connected(vantage));
         voters.map(|vantage| vantage.ballot(now)).collect()
-    }
-
-    /// Returns the time and the loss of each promotion of the probe's server.
-    pub(super) fn losses(&self, probe: &ProbeName) -> &[(MonoTime, Duration)] {
-        self.databases.behind(probe).map_or(&[], |server| self.databases.losses(server))
     }
 
     fn is_receiver_lost(&self, name: &str) -> bool {
         let site = self.model.layout.receivers.iter().find(|site| site.name == name);
-        site.is_some_and(|site| self.lost.iter().any(|place| site.is_in(place)))
+        site.is_some_and(|site| self.network.lost.iter().any(|place| site.is_in(place)))
     }
 
     pub(super) fn is_trace_full(&self) -> bool {
         self.trace.entries.len() >= MAX_TRACE_ENTRIES
     }
 
-    /// Makes the changes of the steps that have taken effect by `now`.
-    fn complete_changes(&mut self, now: MonoTime) {
-        while let Some((at, changes)) = self.steps.take_due(now) {
-            for (change, is_undone) in changes {
-                self.databases.advance(at);
-                match change {
-                    Change::Fence(server) => self.databases.set_fenced(server, !is_undone),
-                    Change::Route { service, from, to } => {
-                        self.targets.route(service, if is_undone { from } else { to })
-                    }
-                    Change::Promote(_) | Change::SwapRoles(_) | Change::Follow(_) if is_undone => {}
-                    Change::Promote(server) => {
-                        self.databases.promote(server);
-                    }
-                    Change::SwapRoles(server) => {
-                        if let Some(former) = self.databases.promote(server) {
-                            self.databases.follow(former);
-                        }
-                    }
-                    Change::Follow(server) => self.databases.follow(server),
-                    Change::StoreEpoch(server, epoch) => self.databases.store_epoch(server, epoch),
-                }
-            }
-        }
-    }
-}
-
-impl Environment for World<'_> {
-    fn attempt(&mut self, probe: usize, now: Now) -> (ProbeObservation, Duration) {
-        self.complete_changes(now.mono);
-        let name = self.targets.begin_attempt(probe);
-        for vantage in self.vantages.iter_mut().filter(|vantage| vantage.is_up) {
-            let (observation, _) =
-                self.targets.observe(probe, &vantage.identity.name, self.model, &self.databases, now.mono);
-            vantage.observe(name.clone(), observation, now);
-        }
-        if self.is_isolated {
-            return self.targets.time_out(probe);
-        }
-        self.targets.observe(probe, &self.name, self.model, &self.databases, now.mono)
-    }
-
-    fn call(&mut self, call: &StepCall, engine: &Engine, now: Now) -> (CallOutcome, Duration) {
-        self.complete_changes(now.mono);
-        let (model, databases, run) = (self.model, &self.databases, &engine.ledger().runs[&call.run]);
-        let scenario = engine.settings().scenario(&run.scenario);
-        let impact = self.steps.impact(call, || StepImpact::new(&call.spec, &call.step, run, scenario, databases));
-        let is_lost = |region: Option<&RegionName>| region.is_some_and(|region| self.lost.contains(region.as_str()));
-        let is_server_lost = impact.servers.iter().any(|server| match impact.is_direct {
-            true => databases.is_down(*server),
-            false => is_lost(databases.probe_of(*server).and_then(|probe| model.region_of(probe))),
-        });
-        // The services that route traffic are built to outlive a region.
-        let calls_router = call.spec.effect == EffectKind::Route || checked_route(&call.spec).is_some();
-        let is_api_lost = !calls_router && is_lost(call.spec.region.as_ref());
-        let is_reachable = !self.is_isolated && !is_server_lost && !is_api_lost;
-        self.steps.answer(call, &run.plan.name, is_reachable, now.mono)
-    }
-
-    fn record(&mut self, record: JournalRecord, engine: &Engine) {
+    /// Receives a record of the leader's journal.
+    pub(super) fn record(&mut self, record: &JournalRecord, engine: &Engine) {
         let may_move = matches!(
             record.entry,
             JournalEntry::StepEnded { .. } | JournalEntry::RunEnded { .. } | JournalEntry::Command { .. }
@@ -223,11 +202,11 @@ impl Environment for World<'_> {
             let mut effects = run.plan.steps.iter().filter_map(|step| step.work.action()).map(|spec| spec.effect);
             let has_route = effects.any(|effect| effect == EffectKind::Route);
             let scenario = if has_route { None } else { engine.settings().scenario(&run.scenario) };
-            if let Some(change) = scenario.and_then(|scenario| traffic_move(run, scenario)) {
-                self.steps.schedule(MonoTime::ZERO, change);
+            if let Some(change) = scenario.and_then(|scenario| self.implied_move(run, scenario)) {
+                self.make(&change);
             }
         }
-        let Some(entry) = self.trace.record(&record, engine).filter(|entry| entry.kind == Kind::StepDone) else {
+        let Some(entry) = self.trace.record(record, engine).filter(|entry| entry.kind == Kind::StepDone) else {
             return;
         };
         let Some((plan, step)) = entry.plan.as_ref().zip(entry.step.as_ref()) else { return };
@@ -235,7 +214,7 @@ impl Environment for World<'_> {
         self.triggered.extend(self.waiting.extract_if(.., is_triggered));
     }
 
-    fn notify(&mut self, notice: Notice, engine: &Engine) {
+    pub(super) fn notify(&mut self, notice: Notice, engine: &Engine) {
         let mut receivers = self.model.receivers.receivers_of(&notice);
         // Receivers stand in for each other, so a notice is lost only with the last of them.
         if receivers.iter().all(|name| self.is_receiver_lost(name)) {
@@ -245,7 +224,7 @@ impl Environment for World<'_> {
         self.trace.notice(notice, receivers, engine);
     }
 
-    fn is_interrupted(&self) -> bool {
+    pub(super) fn is_interrupted(&self) -> bool {
         self.are_roles_due || !self.triggered.is_empty() || self.is_trace_full()
     }
 }

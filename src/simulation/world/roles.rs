@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::databases::{Databases, ServerId};
+use super::databases::Databases;
+use super::server::ServerId;
 use super::targets::Targets;
 use crate::config::Loaded;
 use crate::config::load::RoleSource;
@@ -12,7 +13,7 @@ use kernel::model::execution::target::PRIMARY;
 use kernel::model::{Assignments, ProbeName, RegionName, Settings, TargetRole};
 
 /// The roles that the simulated daemon has loaded.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Roles {
     /// The roles that runs have changed.
     stored: Assignments,

@@ -1,20 +1,13 @@
-//! The targets of the probes, and the results of attempts.
+//! The state that a script has given the target of each probe.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
-use super::databases::Databases;
 use crate::backtest::driver::unmapped_cause;
-use crate::simulation::model::Model;
 use crate::simulation::script::TargetState;
-use kernel::model::{
-    Cause, CauseKind, MonoTime, ProbeFacts, ProbeName, ProbeObservation, RegionName, Role, ServiceName, Settings,
-    VantageId,
-};
+use kernel::model::{Cause, CauseKind, ProbeName, ProbeObservation, Settings, VantageId};
 
-const LATENCY: Duration = Duration::from_millis(1);
-
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Target {
     name: ProbeName,
     state: TargetState,
@@ -24,16 +17,13 @@ struct Target {
     timeout: Duration,
     /// The causes of a down, a degraded and an unknown result.
     causes: [CauseKind; 3],
-    /// Set if the probe shows whether the traffic of this service goes to this region.
-    traffic: Option<(ServiceName, RegionName)>,
 }
 
-/// The state of each probe's target, and the region that gets each service's traffic.
-#[derive(Debug)]
+/// The targets, in the order of the probes.
+#[derive(Clone, Debug)]
 pub(super) struct Targets {
     targets: Vec<Target>,
     by_name: HashMap<ProbeName, usize>,
-    traffic: HashMap<ServiceName, RegionName>,
 }
 
 impl Targets {
@@ -48,20 +38,31 @@ impl Targets {
             attempts: 0,
             timeout: probe.timeout.get(),
             causes: [unmapped_cause(probe, &down), unmapped_cause(probe, &degraded), unmapped_cause(probe, &unknown)],
-            traffic: None,
         });
         let by_name = settings.probes.iter().enumerate().map(|(index, probe)| (probe.name.clone(), index));
-        let mut all = Self { targets: targets.collect(), by_name: by_name.collect(), traffic: HashMap::new() };
-        for service in &settings.services {
-            let Some(placement) = &service.placement else { continue };
-            all.traffic.extend(placement.regions.first().map(|region| (service.name.clone(), region.clone())));
-            for (region, probe) in &placement.traffic_probes {
-                if let Some(index) = all.by_name.get(probe) {
-                    all.targets[*index].traffic = Some((service.name.clone(), region.clone()));
-                }
-            }
+        Self { targets: targets.collect(), by_name: by_name.collect() }
+    }
+
+    pub(super) fn name(&self, probe: usize) -> &ProbeName {
+        &self.targets[probe].name
+    }
+
+    /// True if the script has left the target healthy, for every vantage.
+    pub(super) fn is_up(&self, probe: &ProbeName) -> bool {
+        let target = self.by_name.get(probe).map(|index| &self.targets[*index]);
+        target.is_none_or(|target| target.state == TargetState::Up && target.views.is_empty())
+    }
+
+    /// True if the script says what this vantage sees.
+    pub(super) fn has_view(&self, probe: usize, vantage: &VantageId) -> bool {
+        self.targets[probe].views.iter().any(|(viewer, _)| viewer == vantage)
+    }
+
+    pub(super) fn repair(&mut self) {
+        for target in &mut self.targets {
+            target.state = TargetState::Up;
+            target.views.clear();
         }
-        all
     }
 
     /// Sets the state that one vantage sees, or the real state, which all vantages then see.
@@ -73,10 +74,6 @@ impl Targets {
             Some(vantage) => target.views.push((vantage.clone(), state)),
             None => target.state = state,
         }
-    }
-
-    pub(super) fn route(&mut self, service: ServiceName, region: RegionName) {
-        self.traffic.insert(service, region);
     }
 
     /// Counts an attempt, which all vantages make together. Returns the probe's name.
@@ -91,54 +88,31 @@ impl Targets {
         (ProbeObservation::down(self.targets[probe].causes[0], ""), self.targets[probe].timeout)
     }
 
-    /// Returns the result and the duration of an attempt from a vantage.
+    /// Returns the result and the duration of an attempt from a vantage. `answer` is what a target that the script has
+    /// left alone would say, if anything.
     pub(super) fn observe(
         &self,
         probe: usize,
         vantage: &VantageId,
-        model: &Model,
-        databases: &Databases,
-        now: MonoTime,
+        answer: Option<ProbeObservation>,
     ) -> (ProbeObservation, Duration) {
         let target = &self.targets[probe];
         let view = target.views.iter().find(|(viewer, _)| viewer == vantage);
-        let server = databases.behind(&target.name);
-        let (mut elapsed, mut degraded) = (Duration::ZERO, None);
-        match view.map_or(target.state, |(_, state)| *state) {
-            TargetState::Unknown => return (ProbeObservation::unknown(target.causes[2], ""), Duration::ZERO),
-            TargetState::Down => return self.time_out(probe),
-            TargetState::Slow(latency) if latency > target.timeout => return self.time_out(probe),
-            TargetState::Flaky(every) if target.attempts.is_multiple_of(every) => return self.time_out(probe),
-            _ if view.is_none() && server.is_some_and(|server| databases.is_down(server)) => {
-                return self.time_out(probe);
+        match (view.map_or(target.state, |(_, state)| *state), answer) {
+            (TargetState::Unknown, _) => (ProbeObservation::unknown(target.causes[2], ""), Duration::ZERO),
+            (_, Some(unknown @ ProbeObservation::Unknown { .. })) => (unknown, Duration::ZERO),
+            (TargetState::Down, _) | (_, None) => self.time_out(probe),
+            (TargetState::Slow(latency), _) if latency > target.timeout => self.time_out(probe),
+            (TargetState::Flaky(every), _) if target.attempts.is_multiple_of(every) => self.time_out(probe),
+            (TargetState::Slow(slow), Some(ProbeObservation::Up { latency, facts, degraded })) => {
+                (ProbeObservation::Up { latency: latency.max(slow), facts, degraded }, slow)
             }
-            TargetState::Slow(latency) => elapsed = latency,
-            TargetState::Degraded => degraded = Some(Cause::new(target.causes[1], "")),
-            TargetState::Up | TargetState::Flaky(_) => {}
+            (TargetState::Slow(slow), Some(answer)) => (answer, slow),
+            (TargetState::Degraded, Some(ProbeObservation::Up { latency, facts, .. })) => {
+                let degraded = Some(Cause::new(target.causes[1], ""));
+                (ProbeObservation::Up { latency, facts, degraded }, Duration::ZERO)
+            }
+            (_, Some(answer)) => (answer, Duration::ZERO),
         }
-        let mut facts = server.map(|server| Box::new(databases.facts(server, now)));
-        let mut failure = None;
-        if let Some((service, region)) = &target.traffic {
-            let has_traffic = self.traffic.get(service) == Some(region);
-            if model.traits.get(&target.name).is_some_and(|traits| traits.is_route) {
-                let role = Some(if has_traffic { Role::Primary } else { Role::Replica });
-                facts = Some(Box::new(ProbeFacts { role, ..ProbeFacts::default() }));
-            } else if !has_traffic {
-                failure = Some(CauseKind::WrongAnswer);
-            }
-        } else if let Some((facts, traits)) =
-            facts.as_ref().and_then(|facts| Some(facts).zip(model.traits.get(&target.name)))
-        {
-            if traits.expect.is_some_and(|role| facts.role != Some(role)) {
-                failure = Some(CauseKind::WrongRole);
-            } else if facts.lag.zip(traits.max_lag).is_some_and(|(lag, limit)| lag.time > limit) {
-                failure = Some(CauseKind::LagTooHigh);
-            }
-        }
-        let observation = match failure {
-            Some(kind) => ProbeObservation::Down { cause: Cause::new(kind, ""), facts },
-            None => ProbeObservation::Up { latency: elapsed.max(LATENCY), facts, degraded },
-        };
-        (observation, elapsed)
     }
 }

@@ -12,6 +12,17 @@ pub(super) struct Vantage {
     pub(super) identity: WitnessSettings,
     pub(super) is_up: bool,
     engine: Engine,
+    /// The time of its last input.
+    now: Now,
+}
+
+impl Clone for Vantage {
+    fn clone(&self) -> Self {
+        // It has no journal, so no record can be wrong.
+        let engine = Engine::from_checkpoint(self.engine.checkpoint(self.now, ""), &[])
+            .unwrap_or_else(|_| Engine::from_ledger(self.engine.settings().clone(), Ledger::default(), None, self.now));
+        Self { identity: self.identity.clone(), engine, ..*self }
+    }
 }
 
 impl Vantage {
@@ -34,12 +45,13 @@ impl Vantage {
             };
             settings.probes.retain(|probe| !daemon.anchors.contains(&probe.name));
             let engine = Engine::from_ledger(settings, Ledger::default(), None, now);
-            Self { identity: identity.clone(), is_up: true, engine }
+            Self { identity: identity.clone(), is_up: true, engine, now }
         };
         daemon.witnesses.iter().map(create).collect()
     }
 
     pub(super) fn observe(&mut self, probe: ProbeName, observation: ProbeObservation, now: Now) {
+        self.now = now;
         self.engine.defer(now, EngineEvent::Probed { probe, started: now.mono, observation });
     }
 

@@ -131,3 +131,42 @@ fn daemon_and_pager_in_the_standby_region_protect_one_direction() {
         assert!(output_for(&config, &["check", "--what-if"]).contains("Not covered Nothing"));
     }
 }
+
+#[test]
+fn random_histories_print_a_test_that_fails_for_the_same_reason() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let config = dir.path().join("failoverd.toml");
+    let search = |confirm_for: &str, more: &[&str]| {
+        let text = format!(
+            "daemon.mode = 'auto'\nnotify.pager.webhook.url = 'https://pager.example'\n\
+             defaults.probe = {{ interval = '1s', timeout = '500ms', fall = 1 }}\n\
+             [services.shop]\nregions = ['east', 'west']\nrto = '5m'\nconfirm_for = '{confirm_for}'\n\
+             health = 'https://{{region}}.example'\n\
+             traffic.route53 = {{ zone = 'Z1', name = 'shop.example', record = 'CNAME', values = ['{{region}}.example'] }}\n"
+        );
+        std::fs::write(&config, text).expect("written");
+        run(&[&["test", "-c", config.to_str().expect("UTF-8")], more].concat())
+    };
+    let (code, out, _) = search("30s", &["--random", "3"]);
+    assert_eq!((code, out.as_str()), (0, "# 3 histories from seed 1: no rule is broken\n"));
+
+    // A deploy now outlasts the confirmation.
+    let (code, out, _) = search("1s", &["--random", "10", "--seed", "30"]);
+    assert!(code == 1 && out.contains("given = [\n  \"10s: application of shop is deployed in east\",\n]"), "{out}");
+    std::fs::write(dir.path().join("found.test.toml"), &out).expect("written");
+    let played: Value =
+        serde_json::from_str(&search("1s", &[dir.path().to_str().expect("UTF-8"), "--json"]).1).expect("JSON");
+    let first = &played["files"][0]["tests"][0];
+    assert!(out.starts_with(&format!("# {}\n", first["checks"][0]["actual"].as_str().expect("a text"))), "{played}");
+
+    let seed = first["name"].as_str().and_then(|name| name.strip_prefix("seed ")).expect("a seed");
+    let again: Value =
+        serde_json::from_str(&search("1s", &["--random", "1", "--seed", seed, "--json"]).1).expect("JSON");
+    assert!(out.contains(again["kinds"][0]["test"].as_str().expect("a test")), "{again}");
+
+    for mistake in [&["--random", "0"][..], &["--seed", "1"], &["--random", "1", "a.test.toml"], &[]] {
+        assert_eq!(search("30s", mistake).0, 2, "{mistake:?}");
+    }
+    let (code, _, error) = run(&["test", "--random", "1", "-c", example_config().to_str().expect("UTF-8")]);
+    assert!(code == 2 && error.contains("needs a declared service"), "{error}");
+}

@@ -13,6 +13,7 @@ use crate::cli::render::configuration::test::{FileResult, render_summary, render
 use crate::config::{LoadOptions, load};
 use crate::simulation::file::{SUFFIX, Test, TestFile};
 use crate::simulation::model::Model;
+use crate::simulation::pages::CommandReader;
 use crate::simulation::runner;
 use providers::sdk::config::Diagnostics;
 
@@ -48,7 +49,7 @@ pub struct TestArgs {
 }
 
 /// Runs `failoverd test`. The exit code is 1 if a test fails, and 2 if a file has errors.
-pub(crate) fn run(global: &Global, args: &TestArgs) -> Result<(), Failure> {
+pub(crate) fn run(global: &Global, args: &TestArgs, read_command: CommandReader) -> Result<(), Failure> {
     let style = Style::detect();
     // A closed pipe must not turn a failure into a success, so the tests go on without their output.
     let show = |text: String| {
@@ -63,7 +64,7 @@ pub(crate) fn run(global: &Global, args: &TestArgs) -> Result<(), Failure> {
         match read_tests(global, &file.path, &mut model) {
             Ok((tests, model)) => {
                 for test in tests.iter().filter(|test| args.run.as_ref().is_none_or(|text| test.name.contains(text))) {
-                    let result = runner::run(test, model);
+                    let result = runner::run(test, model, read_command);
                     show(render_test(&result, args.verbose, &style));
                     file.tests.push(result);
                 }

@@ -10,6 +10,7 @@ mod followers;
 mod health_switches;
 mod old_region;
 mod one_active;
+mod outline;
 mod output;
 mod pacing;
 mod parts;
@@ -18,6 +19,7 @@ mod service;
 
 use serde_json::{Map, Value, json};
 
+pub(crate) use self::outline::{Outlines, PartOutline, PartRole};
 use self::output::Output;
 pub(crate) use self::parts::moves_database_record;
 use self::service::{Context, Service};
@@ -30,10 +32,12 @@ use providers::sdk::part::Tier;
 /// The severity of a service that names none, if the file declares none either.
 const DEFAULT_SEVERITY: &str = "P1";
 
-/// Replaces the declarations in `tree` with what they generate. Returns the order of the generated steps.
-pub(super) fn expand(tree: &mut Value, report: &mut Report<'_>) -> Order {
+/// Replaces the declarations in `tree` with what they generate. Returns the order of the generated steps, and
+/// the parts of the services.
+pub(super) fn expand(tree: &mut Value, report: &mut Report<'_>) -> (Order, Outlines) {
     let context = read_context(tree, report);
-    let Some(root) = tree.as_object_mut() else { return Order::new() };
+    let Some(root) = tree.as_object_mut() else { return Default::default() };
+    let mut outlines = Outlines::new();
     let mut output = Output::default();
     let mut regions = Map::new();
     let mut invalid = Vec::new();
@@ -64,6 +68,7 @@ pub(super) fn expand(tree: &mut Value, report: &mut Report<'_>) -> Order {
                 table.extend(probes.map(|probes| ("traffic_probes".to_owned(), probes)));
             }
             one_active::generate(&service, &mut output, report);
+            outlines.insert(name.as_str().into(), outline::outline(&service));
             database_names::warn_of_database_names(&service, report);
             old_region::warn(&service, report);
         }
@@ -76,7 +81,7 @@ pub(super) fn expand(tree: &mut Value, report: &mut Report<'_>) -> Order {
     }
     health_switches::merge_into(root, switches, report);
     ignore_overrides(root, &invalid, report);
-    output.merge_into(root)
+    (output.merge_into(root), outlines)
 }
 
 fn is_declaration_key(key: &str) -> bool {

@@ -220,7 +220,7 @@ impl DeclaredPart {
     /// Returns the name and the table of the probe that shows that a lost region has returned.
     pub(super) fn return_probe(&self, region: usize) -> Option<(String, Value)> {
         let probe = self.complete_probe((self.kind.return_probe)(&self.sites()[region])?, region)?;
-        Some((format!("{}-{}-return-{}", self.service, self.label, self.regions[region].region), probe))
+        Some((return_probe_name(&self.service, &self.label, &self.regions[region].region), probe))
     }
 
     fn complete_probe(&self, probe: Value, region: usize) -> Option<Value> {
@@ -290,6 +290,10 @@ impl DeclaredPart {
             report.error_at_key("unknown_key", &self.at.key(key), message, "leave it out");
         }
     }
+}
+
+pub(super) fn return_probe_name(service: &str, label: &str, region: &str) -> String {
+    format!("{service}-{label}-return-{region}")
 }
 
 /// Returns the region whose resources a stage changes.

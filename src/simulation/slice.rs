@@ -2,7 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::model::Model;
 use kernel::model::{Condition, PlanName, ProbeName, ScenarioSettings, ServiceName, Settings, Work};
+
+/// Returns the settings of the daemon that outlives these places, for these services or else for all.
+pub(super) fn settings_for(model: &Model, services: &[ServiceName], lost: &[&str]) -> Settings {
+    let slice = (!services.is_empty()).then(|| Slicer::new(&model.settings).slice(&services.iter().collect()));
+    let settings = slice.as_ref().unwrap_or(&model.settings);
+    // A test in which no daemon survives is rejected when it is read.
+    model.surviving_daemon(settings, lost).unwrap_or_else(|_| settings.clone())
+}
 
 /// Settings with an index of their scenarios.
 pub(super) struct Slicer<'a> {

@@ -1,0 +1,120 @@
+//! The pages as a person gets them, and the commands that they recommend.
+
+use std::rc::Rc;
+
+use super::player::Player;
+use super::session::Watcher;
+use super::world::World;
+use kernel::model::{AlertCause, AlertKey, AlertStatus, Importance, MonoTime, Notice, Settings};
+use kernel::{OperatorCommand, Refusal};
+
+/// Parses a line without its `failoverd` as the command line does. Returns what it would send, or the mistake.
+pub(crate) type CommandReader = fn(&str, &Settings) -> Result<Vec<OperatorCommand>, String>;
+
+/// The verbs of advice. A page that says how to abort a slow run does not recommend that.
+const VERBS: [&str; 5] = ["approve", "failover", "reprotect", "step", "switchover"];
+
+#[derive(Debug)]
+pub(super) struct Page {
+    pub(super) key: AlertKey,
+    pub(super) at: MonoTime,
+    pub(super) notice: Rc<Notice>,
+    /// The services that it is about.
+    pub(super) services: Vec<usize>,
+    /// The commands that it recommends, in order.
+    pub(super) commands: Vec<String>,
+}
+
+#[derive(Default)]
+pub(super) struct Pager {
+    /// Every notice, also those that page nobody.
+    pub(super) notices: Vec<Rc<Notice>>,
+    /// The newest page for each service of each alert that no notice has resolved.
+    pub(super) unresolved: Vec<Rc<Page>>,
+}
+
+impl Pager {
+    /// Returns the page, if the notice is one.
+    pub(super) fn receive(&mut self, world: &World<'_>, notice: &Notice) -> Option<Rc<Page>> {
+        let (alert, notice) = (notice.alert(), Rc::new(notice.clone()));
+        self.notices.push(Rc::clone(&notice));
+        if alert.status == AlertStatus::Resolved {
+            self.unresolved.retain(|page| page.key != alert.key);
+        }
+        if notice.importance != Importance::Page || alert.status != AlertStatus::Firing {
+            return None;
+        }
+        let lines = notice.subject.lines().chain(notice.body.lines().filter(|line| !is_history(line)));
+        let is_advice = |line: &&str| line.split_once(' ').is_some_and(|(verb, _)| VERBS.contains(&verb));
+        let commands = lines.flat_map(command_lines).filter(is_advice).map(str::to_owned).collect();
+        let page =
+            Rc::new(Page { key: alert.key, at: world.now, services: subjects(world, &notice), commands, notice });
+        self.unresolved
+            .retain(|old| old.key != page.key || old.services.iter().any(|own| !page.services.contains(own)));
+        self.unresolved.push(Rc::clone(&page));
+        Some(page)
+    }
+
+    /// Resolves the alerts whose cause has ended, as the daemon does. Those about single events last for a day.
+    pub(super) fn resolve_ended(&mut self, player: &Player<'_>) {
+        if self.unresolved.iter().all(|page| page.key.cause == AlertCause::Event) {
+            return;
+        }
+        let open = player.engine().open_alerts(player.now());
+        self.unresolved.retain(|page| match page.key.cause {
+            AlertCause::Event => true,
+            AlertCause::Protection => player.is_announced(&page.key),
+            _ => open.contains(&page.key),
+        });
+    }
+}
+
+/// A notice that names no service is about all of them.
+fn subjects(world: &World<'_>, notice: &Notice) -> Vec<usize> {
+    let scenario = notice.scenario.as_ref().and_then(|scenario| world.model.settings.scenario(scenario));
+    let words = || notice.subject.split(|c: char| !c.is_alphanumeric() && !"-_".contains(c));
+    let is_named = |index: &usize| {
+        let name = &world.services[*index].name;
+        scenario.is_some_and(|scenario| scenario.service == *name) || words().any(|word| word == name.as_str())
+    };
+    let named: Vec<usize> = (0..world.services.len()).filter(is_named).collect();
+    if named.is_empty() || words().any(|word| word == "services") { (0..world.services.len()).collect() } else { named }
+}
+
+/// True for a line of an incident's timeline, which begins with the time of day.
+fn is_history(line: &str) -> bool {
+    matches!(line.as_bytes(), [b'0'..=b'2', _, b':', _, _, b':', ..])
+}
+
+/// Returns the commands in a text, without their `failoverd`. A bare verb is only the name of a command.
+pub(super) fn command_lines(text: &str) -> impl Iterator<Item = &str> {
+    let lines =
+        text.split("failoverd ").skip(1).filter_map(|rest| rest.split(['`', ')', ',', ';']).next()?.split(". ").next());
+    lines.map(|line| line.trim_end_matches('.')).filter(|line| line.contains(' '))
+}
+
+/// True if the refusal says to wait for a call or a run.
+pub(super) fn is_temporary(refusal: &Refusal) -> bool {
+    refusal.code == Refusal::CALL_IN_FLIGHT || refusal.message.contains("Repeat the command")
+}
+
+/// Has as many people issue the commands as a move needs. Returns a refusal if none was accepted.
+pub(super) fn obey(
+    player: &mut Player<'_>,
+    commands: &[OperatorCommand],
+    watcher: &mut dyn Watcher,
+) -> Result<(), Refusal> {
+    let people = player.engine().settings().scenarios.iter().map(|scenario| scenario.approvals).max().unwrap_or(1);
+    let mut replies = Vec::new();
+    for command in commands {
+        for person in 1..=people {
+            let reply = player.command(&format!("on-call-{person}"), command, watcher);
+            let may_need_another = reply.as_ref().is_ok_and(|answer| answer.run.is_none());
+            replies.push(reply.map(drop));
+            if !may_need_another {
+                break;
+            }
+        }
+    }
+    replies.into_iter().reduce(Result::or).unwrap_or(Ok(()))
+}

@@ -1,0 +1,184 @@
+//! The rules on states that may not last. Each function returns what it sees if its rule is broken now.
+
+use std::time::Duration;
+
+use super::limits::{Limits, MARGIN};
+use super::losses::owed;
+use super::memory::SecondDaemon;
+use super::scene::{Scene, is_stopped, protected_region};
+use crate::simulation::rules::Breach;
+use crate::simulation::world::server::{Access, Server};
+use kernel::model::time_format::format_span;
+use kernel::model::{Purpose, RunResult};
+
+/// The time for which a loss may show before it is made good.
+const LOSS_TOLERANCE: Duration = Duration::from_secs(15);
+/// The time for which a service that is out of order may be shown as protected, once that could be noticed.
+const FALSE_PROTECTION: Duration = Duration::from_secs(30);
+
+pub(super) struct LastingRule {
+    pub(super) breach: Breach,
+    pub(super) check: fn(Scene<'_>) -> Option<String>,
+    /// The time for which it may be broken, in all, between two events.
+    pub(super) tolerance: fn(&Limits) -> Duration,
+}
+
+pub(super) const RULES: [LastingRule; 9] = [
+    LastingRule { breach: Breach::WritesMissing, check: loss, tolerance: |_| LOSS_TOLERANCE },
+    LastingRule { breach: Breach::ServingSideRefuses, check: harm, tolerance: |limits| limits.share_of_rto(60) },
+    LastingRule { breach: Breach::MemberLeftBehind, check: left_behind, tolerance: |_| MARGIN },
+    LastingRule { breach: Breach::NotServed, check: stuck, tolerance: |limits| limits.share_of_rto(100) },
+    LastingRule { breach: Breach::OutageNotPaged, check: silent, tolerance: |limits| limits.reaction + limits.ttl },
+    LastingRule { breach: Breach::TwoPrimariesNotPaged, check: two_primaries, tolerance: |limits| limits.noticed * 2 },
+    LastingRule { breach: Breach::TwoSidesAcknowledge, check: split, tolerance: |limits| limits.share_of_rto(75) },
+    LastingRule { breach: Breach::ChoiceIgnored, check: ignored, tolerance: |limits| limits.share_of_rto(100) },
+    LastingRule {
+        breach: Breach::ProtectedButOutOfOrder,
+        check: false_protection,
+        tolerance: |limits| limits.noticed + FALSE_PROTECTION,
+    },
+];
+
+fn loss(scene: Scene<'_>) -> Option<String> {
+    let entry = scene.world.entry(scene.service).filter(|_| scene.is_served())?;
+    scene.world.used_servers(scene.service, entry).find_map(|server| {
+        let lost = owed(scene, server, &scene.missing(server)).duration();
+        let place = scene.world.databases[server].place();
+        (lost > scene.limits.excessive_loss())
+            .then(|| format!("{place} serves without {} of writes that a server within reach had", format_span(lost)))
+    })
+}
+
+fn harm(scene: Scene<'_>) -> Option<String> {
+    if scene.is_served() || scene.own.is_changed_by_hand || !scene.is_responsible() {
+        return None;
+    }
+    let here = scene.primary().filter(|here| scene.has_all_records(*here))?;
+    let works = |member: Scene<'_>, own| {
+        member.world.could_run(member.service, own) && member.has_databases(own) && member.lacks(own).is_zero()
+    };
+    (scene.is_visible(here) && scene.for_unit(here, works)).then(|| {
+        format!("{} has the traffic, a working application and every write, but is fenced or stopped", scene.name(here))
+    })
+}
+
+/// An undisturbed switchover of a shared database leaves no service behind.
+fn left_behind(scene: Scene<'_>) -> Option<String> {
+    if scene.memory.has_had_faults || scene.is_served() || scene.moves().next().is_some() {
+        return None;
+    }
+    let here = scene.world.entry(scene.service)?;
+    let mut runs = scene.engine.ledger().runs.newest(None);
+    let lead =
+        runs.find(|run| matches!((&run.purpose, run.ended), (Purpose::Switchover { .. }, Some((RunResult::Done, _)))))?;
+    let has_left = !scene.for_unit(here, |member, own| member.has_all_records(own));
+    has_left
+        .then(|| format!("the switchover of {} has left it in {} without its database", lead.service, scene.name(here)))
+}
+
+fn stuck(scene: Scene<'_>) -> Option<String> {
+    if scene.is_served() || !scene.is_responsible() {
+        return None;
+    }
+    let region = scene.safe_choice()?;
+    Some(format!(
+        "customers are not served, although {} could, and lacks {} of writes",
+        scene.name(region),
+        format_span(scene.lacks(region))
+    ))
+}
+
+/// A page from before the outage does not count, nor one from before its database was lost too.
+fn silent(scene: Scene<'_>) -> Option<String> {
+    let (own, now) = (scene.own, scene.world.now);
+    if scene.is_served()
+        || scene.is_in_window()
+        || scene.memory.second_daemon != SecondDaemon::Absent
+        || now < scene.memory.daemon_ready_at
+        || scene.moves().any(|run| !is_stopped(run))
+    {
+        return None;
+    }
+    // Nobody knows what serves behind a record that leads to no region.
+    scene.primary()?;
+    let mut since = if own.had_database_at < now { own.served_at.max(own.had_database_at) } else { own.served_at };
+    // A region that the daemon does not reach looks lost already.
+    since = since.min(own.hidden_since.unwrap_or(since));
+    // No daemon sees an application fail behind a page that is broken already, or a record behind a silent router.
+    let is_masked = own.had_database_at == now
+        && (!scene.router_works() || scene.service.applications.iter().any(|own| own.is_page_broken));
+    (!is_masked && scene.related().all(|other| other.own.known_at < since.minus(scene.limits.noticed))).then(|| {
+        format!(
+            "customers are not served, and no page has come in the {} since that began or got worse",
+            format_span(now.since(since))
+        )
+    })
+}
+
+fn two_primaries(scene: Scene<'_>) -> Option<String> {
+    if scene.own.had_one_primary_at == scene.world.now
+        || scene.world.now < scene.memory.daemon_ready_at
+        || scene.is_in_window()
+    {
+        return None;
+    }
+    let sides = sides_with(scene, Server::takes_writes)?;
+    // An outage has paged, and a move fences by itself.
+    let is_handled = scene.engine.ledger().active_runs().any(|run| !is_stopped(run))
+        || scene.engine.ledger().open_incidents().next().is_some();
+    (!is_handled && scene.unit().all(|member| member.own.known_at < scene.own.had_one_primary_at))
+        .then(|| format!("{sides} both accept writes, and no page says so"))
+}
+
+fn split(scene: Scene<'_>) -> Option<String> {
+    if scene.own.had_one_primary_at == scene.world.now || !scene.router_works() || !scene.is_responsible() {
+        return None;
+    }
+    sides_with(scene, |server| server.has_clients && server.takes_writes())
+        .map(|sides| format!("{sides} both acknowledge writes"))
+}
+
+/// Names the visible regions whose servers of one database pass the test, if there are several.
+fn sides_with(scene: Scene<'_>, test: fn(&Server) -> bool) -> Option<String> {
+    scene.service.databases.iter().find_map(|database| {
+        let passes =
+            |region: &usize| scene.is_visible(*region) && test(&scene.world.databases[database.servers[*region]]);
+        let sides: Vec<&str> =
+            scene.service.regions().filter(passes).map(|region| scene.name(region).as_str()).collect();
+        (sides.len() > 1).then(|| sides.join(" and "))
+    })
+}
+
+fn ignored(scene: Scene<'_>) -> Option<String> {
+    let chosen = scene.own.chosen?;
+    (scene.can_act() && scene.could_serve(chosen))
+        .then(|| format!("an operator has chosen {}, which could serve and does not", scene.name(chosen)))
+}
+
+/// A service that is shown as protected runs where it is shown, and only there. If that region is lost, another can
+/// take over.
+fn false_protection(scene: Scene<'_>) -> Option<String> {
+    let shown = scene.service.region(protected_region(scene.memory.shown.as_ref()?, &scene.service.name)?)?;
+    let others = || scene.service.regions().filter(|other| *other != shown && scene.is_visible(*other));
+    let is_standby = |other| scene.server_ids(other).all(|server| scene.world.databases.is_streaming(server));
+    let has_little_loss = |other| scene.lacks(other) <= scene.limits.excessive_loss();
+    let problem = if scene.world.now < scene.memory.daemon_ready_at || !scene.is_visible(shown) {
+        return None;
+    } else if scene.router_works() && scene.service.probed_record.is_some() && !scene.has_all_records(shown) {
+        "one of its records leads elsewhere"
+    } else if !others().any(|other| is_standby(other) || has_little_loss(other)) {
+        "no other region has its writes"
+    } else if !scene.has_databases(shown) {
+        return None;
+    } else if !scene.servers(shown).all(Server::takes_writes) {
+        "its database there refuses writes"
+    } else if others()
+        .flat_map(|other| scene.servers(other))
+        .any(|server| server.answers() && server.access == Access::Writable)
+    {
+        "another region accepts writes"
+    } else {
+        return None;
+    };
+    Some(format!("it is shown as protected in {}, but {problem}", scene.name(shown)))
+}

@@ -1,0 +1,243 @@
+//! One service at one moment: what is true, and what a daemon could know and do about it.
+
+use std::time::Duration;
+
+use super::limits::{Limits, MARGIN};
+use super::memory::{Memory, SecondDaemon, ServiceMemory};
+use crate::simulation::rules::{Breach, Finding};
+use crate::simulation::script::{DAEMON, ManagedStatus, RouterState};
+use crate::simulation::world::World;
+use crate::simulation::world::server::{Server, ServerId};
+use crate::simulation::world::services::Service;
+use crate::simulation::world::writes::Writes;
+use kernel::Engine;
+use kernel::journal::state::run::{RunLedger, StepState};
+use kernel::model::{Mode, Purpose, RegionName, ServiceName};
+use kernel::report::view::StatusView;
+
+#[derive(Clone, Copy)]
+pub(super) struct Scene<'s> {
+    pub(super) world: &'s World<'s>,
+    /// It tells what people have ordered and which runs there are, and never what is true.
+    pub(super) engine: &'s Engine,
+    pub(super) memory: &'s Memory,
+    pub(super) index: usize,
+    pub(super) service: &'s Service,
+    pub(super) own: &'s ServiceMemory,
+    pub(super) limits: &'s Limits,
+}
+
+/// True for a run that is meant to make some region serve.
+pub(super) fn is_move(run: &RunLedger) -> bool {
+    !matches!(
+        run.purpose,
+        Purpose::Reprotect { .. }
+            | Purpose::Resize
+            | Purpose::TwoPrimaries { .. }
+            | Purpose::Drill { .. }
+            | Purpose::Scheduled
+    )
+}
+
+pub(super) fn is_stopped(run: &RunLedger) -> bool {
+    run.steps.iter().any(|step| matches!(step.state, StepState::Parked { .. }))
+}
+
+/// Returns the region in which a status shows a service as protected.
+pub(super) fn protected_region<'v>(status: &'v StatusView, service: &ServiceName) -> Option<&'v RegionName> {
+    let is_protected = status.protection.iter().any(|shown| shown.service == *service && shown.unprotected.is_none());
+    if is_protected { Some(&status.placement(service)?.active) } else { None }
+}
+
+pub(super) fn has_window(status: &StatusView, service: &ServiceName) -> bool {
+    let mut open = status.maintenance.iter().filter(|window| window.start <= status.at && status.at < window.end);
+    open.any(|window| window.scope.is_everything() || window.scope.services.contains(service))
+}
+
+impl<'s> Scene<'s> {
+    pub(super) fn new(world: &'s World<'s>, engine: &'s Engine, memory: &'s Memory, index: usize) -> Self {
+        let own = &memory.services[index];
+        Self { world, engine, memory, index, service: &world.services[index], own, limits: &own.limits }
+    }
+
+    /// Returns the scene of each declared service.
+    pub(super) fn all(world: &'s World<'s>, engine: &'s Engine, memory: &'s Memory) -> impl Iterator<Item = Self> {
+        (0..world.services.len())
+            .map(move |index| Self::new(world, engine, memory, index))
+            .filter(|scene| scene.service.is_declared)
+    }
+
+    pub(super) fn finding(self, breach: Breach, text: String) -> Finding {
+        Finding { breach, at: self.world.now, service: Some(self.service.name.clone()), text }
+    }
+
+    fn others(self, services: &'s [usize]) -> impl Iterator<Item = Self> {
+        services.iter().map(move |index| Self::new(self.world, self.engine, self.memory, *index))
+    }
+
+    pub(super) fn unit(self) -> impl Iterator<Item = Self> {
+        self.others(&self.own.unit)
+    }
+
+    pub(super) fn needed(self) -> impl Iterator<Item = Self> {
+        self.others(&self.own.needs)
+    }
+
+    pub(super) fn related(self) -> impl Iterator<Item = Self> {
+        self.unit().chain(self.needed())
+    }
+
+    /// True if `test` holds for every member of the unit in this region.
+    pub(super) fn for_unit(self, region: usize, test: impl Fn(Self, usize) -> bool) -> bool {
+        self.unit().all(|member| member.service.region(self.name(region)).is_some_and(|own| test(member, own)))
+    }
+
+    pub(super) fn name(self, region: usize) -> &'s RegionName {
+        self.service.region_name(region)
+    }
+
+    pub(super) fn is_served(self) -> bool {
+        self.world.is_served(self.service)
+    }
+
+    pub(super) fn primary(self) -> Option<usize> {
+        self.world.primary(self.service)
+    }
+
+    pub(super) fn servers(self, region: usize) -> impl Iterator<Item = &'s Server> {
+        self.world.servers(self.service, region)
+    }
+
+    pub(super) fn server_ids(self, region: usize) -> impl Iterator<Item = ServerId> {
+        self.service.databases.iter().map(move |database| database.servers[region])
+    }
+
+    /// True unless a partition hides the region from the daemon.
+    pub(super) fn is_visible(self, region: usize) -> bool {
+        self.world.network.are_linked(DAEMON, self.name(region).as_str())
+    }
+
+    pub(super) fn has_databases(self, region: usize) -> bool {
+        let works = |server: &Server| {
+            server.answers()
+                && !server.is_disk_full
+                && server.probe.as_ref().is_none_or(|probe| self.world.is_left_alone(probe))
+        };
+        !self.world.network.is_lost(self.name(region).as_str()) && self.servers(region).all(works)
+    }
+
+    /// True if the daemon can see that nothing is wrong with a region.
+    pub(super) fn is_sound(self, region: usize) -> bool {
+        self.is_visible(region) && self.has_databases(region) && self.world.is_fit(self.service, region)
+    }
+
+    /// True if customers are served, and the daemon can see that.
+    pub(super) fn is_seen_to_serve(self) -> bool {
+        let regions = [self.world.entry(self.service), self.primary()];
+        self.is_served() && regions.into_iter().all(|region| region.is_some_and(|region| self.is_sound(region)))
+    }
+
+    pub(super) fn router_works(self) -> bool {
+        self.world.network.router == RouterState::Works || self.service.records.is_empty()
+    }
+
+    pub(super) fn has_all_records(self, region: usize) -> bool {
+        let records =
+            self.service.traffic.iter().copied().chain(self.service.databases.iter().filter_map(|own| own.record));
+        records.into_iter().all(|record| self.world.records[record].target == *self.name(region))
+    }
+
+    /// True if the daemon can see that the whole unit would work in a region, and can bring the clients there.
+    pub(super) fn could_serve(self, region: usize) -> bool {
+        self.for_unit(region, |member, own| {
+            member.is_sound(own) && (member.router_works() || member.has_all_records(own))
+        })
+    }
+
+    /// Returns the customers' writes that a server lacks, and that nobody has given up.
+    pub(super) fn missing(self, server: ServerId) -> Writes {
+        let databases = &self.world.databases;
+        let missing = databases.cluster(server).acknowledged.without(&databases[server].log);
+        match self.memory.given_up.get(&databases[server].cluster) {
+            Some(given_up) => missing.without(given_up),
+            None => missing,
+        }
+    }
+
+    /// Returns the most that one of a region's databases lacks.
+    pub(super) fn lacks(self, region: usize) -> Duration {
+        self.server_ids(region).map(|server| self.missing(server).duration()).max().unwrap_or_default()
+    }
+
+    /// True if the unit could serve from a region with a loss that probes can show to be within the RPO.
+    pub(super) fn is_safe_choice(self, region: usize) -> bool {
+        let is_within_rpo = |member: Self, own| {
+            let reported = member.servers(own).filter_map(|server| server.provider).map(|provider| provider.lag).max();
+            member.lacks(own) + reported.unwrap_or_default() <= member.limits.rpo.saturating_sub(MARGIN)
+        };
+        self.could_serve(region) && self.for_unit(region, is_within_rpo)
+    }
+
+    pub(super) fn safe_choice(self) -> Option<usize> {
+        self.service.regions().filter(|region| self.is_safe_choice(*region)).min_by_key(|region| self.lacks(*region))
+    }
+
+    pub(super) fn mode(self) -> Mode {
+        let scenarios = self.memory.shown.iter().flat_map(|status| &status.scenarios);
+        let mut own =
+            scenarios.filter(|view| view.service.as_ref() == Some(&self.service.name) && view.fails_over_to.is_some());
+        own.next().map_or(self.engine.settings().mode, |view| view.mode)
+    }
+
+    pub(super) fn is_in_window(self) -> bool {
+        let shown = self.memory.shown.as_ref();
+        shown.is_some_and(|status| self.related().any(|other| has_window(status, &other.service.name)))
+    }
+
+    /// True if the daemon could carry out an operator's order.
+    pub(super) fn can_act(self) -> bool {
+        self.engine.ledger().paused.is_none()
+            && self.engine.ledger().active_runs().all(|run| run.paused.is_none())
+            && self.memory.second_daemon == SecondDaemon::Absent
+            && self.world.now >= self.memory.daemon_ready_at
+            && !self.world.steps.has_faults()
+            && self.mode() != Mode::AlertOnly
+    }
+
+    /// True if the daemon, with the person on call, must end an outage now. The owner has told a service to wait for
+    /// those in its `after`.
+    pub(super) fn is_responsible(self) -> bool {
+        self.memory.has_person
+            && !self.memory.expects_no_help()
+            && self.can_act()
+            && !self.is_in_window()
+            && self.needed().all(Self::is_seen_to_serve)
+    }
+
+    /// True if something is wrong that only a change or a start would show, or a check of readiness.
+    pub(super) fn has_hidden_fault(self) -> bool {
+        let is_hidden = |scene: Self, region: usize| {
+            let application = &scene.service.applications[region];
+            let is_unwatched = !application.is_started() || application.health.is_none();
+            let is_unfit =
+                !scene.world.is_fit(scene.service, region) && !scene.world.network.is_lost(scene.name(region).as_str());
+            (is_unwatched && is_unfit)
+                || scene.servers(region).any(|server| server.is_disk_full || server.status == ManagedStatus::Unnoticed)
+        };
+        !self.router_works()
+            || self.world.steps.has_faults()
+            || self.related().any(|other| other.service.regions().any(|region| is_hidden(other, region)))
+    }
+
+    /// Returns the unit's moves that have not ended.
+    pub(super) fn moves(self) -> impl Iterator<Item = &'s RunLedger> {
+        self.unit()
+            .filter_map(move |member| self.engine.ledger().active_run_of(&member.service.name))
+            .filter(|run| is_move(run))
+    }
+
+    /// True if the daemon has had the time to observe the last event.
+    pub(super) fn has_noticed(self) -> bool {
+        self.world.now >= self.memory.last_event + self.limits.noticed
+    }
+}

@@ -1,0 +1,60 @@
+//! The word "protected".
+
+use super::*;
+use crate::simulation::rules::Finding;
+
+fn try_protection(case: &mut Case) -> Option<Finding> {
+    case.given("protection is tried");
+    case.run_for(1);
+    case.violation().cloned()
+}
+
+#[test]
+fn referee_finds_a_failover_that_would_be_too_slow() {
+    let mut case = Case::new(Setup::default());
+    assert_eq!((case.reason(), try_protection(&mut case)), (None, None));
+    case.given("every step takes 20m");
+    assert_eq!(try_protection(&mut case).map(|finding| finding.breach), Some(Breach::ProtectedButNotBack));
+}
+
+#[test]
+fn daemon_protects_only_from_outside_the_active_region() {
+    for (domain, is_protected) in [("a", false), ("b", true)] {
+        let mut case = Case::new(Setup::default());
+        case.reload(|settings| settings.domain = domain.into());
+        assert_eq!((case.reason().is_none(), try_protection(&mut case)), (is_protected, None));
+    }
+}
+
+#[test]
+fn outage_is_not_blamed_on_the_standby() {
+    let mut case = Case::new(Setup { mode: Mode::Approve, ..Setup::default() });
+    // The RPO must be longer than the detection.
+    case.reload(|settings| settings.scenarios.iter_mut().for_each(|own| own.rpo = Some(HumanDuration::secs(5))));
+    case.lose(A);
+    // The standby reports its broken stream before the first attempt on the primary has timed out.
+    case.run_for(2);
+    assert!(!case.run_until(20, |case| case.reason().is_some()), "{}", case.trace());
+}
+
+#[test]
+fn service_is_no_better_protected_than_its_dependency() {
+    let mut case = Case::new(Setup { services: 2, ..Setup::default() });
+    case.database(STORE, B, "stops replicating");
+    case.run_for(10);
+    assert!(case.status().protection[SHOP].to_string().contains("would wait for store"), "{}", case.trace());
+}
+
+#[test]
+fn running_reprotect_is_announced_as_unprotected() {
+    let mut case = Case::new(Setup::default());
+    case.fail_over(A, B);
+    case.step("rejoin", "hangs");
+    case.bring_back(A);
+    case.expect(30, |case| case.runs_of("reprotect") == 1);
+    let (protection, mut announcer) = (case.status().protection, kernel::report::protection::Announcer::default());
+    assert_eq!(protection[SHOP].reason(), Some(Reason::NoStandby));
+    let times = [0, 11].map(|seconds| Now { mono: MonoTime(seconds * 1_000_000_000), wall: WallTime(0) });
+    let notices = times.map(|now| announcer.update(now, &protection, Importance::Info)).concat();
+    assert_eq!(notices[0].subject, "shop is unprotected: a is being made a standby of b");
+}

@@ -1,0 +1,159 @@
+//! Random histories on all shapes, and the list of those that are known to be wrong.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Mutex;
+
+use super::shapes::Shape;
+use super::{env_number, path, timeline};
+use crate::cli::advice::read_command;
+use crate::simulation::file::{Test, TestFile};
+use crate::simulation::model::Model;
+use crate::simulation::random::script::Script;
+use crate::simulation::random::{Search, Signature, Wrong};
+use crate::simulation::runner::run;
+use kernel::model::{Purpose, RunKind, RunResult};
+
+/// The number of histories of each shape, unless `SIM_HISTORIES` is set.
+const HISTORIES: u64 = 10;
+
+fn read_test(text: &str, model: &Model) -> Test {
+    let tests = TestFile::parse(Path::new("one.test.toml"), text).and_then(|file| file.tests(model));
+    tests.unwrap_or_else(|diagnostics| panic!("{diagnostics}\n{text}")).remove(0)
+}
+
+/// Reads a file of tests whose names begin with their shapes.
+fn read_list(file: &str) -> Vec<(Test, Model)> {
+    let text = std::fs::read_to_string(path("src/simulation/tests").join(file)).unwrap();
+    let entries = text.split("\n[[test]]").skip(1).map(|entry| {
+        let model = Shape::named(entry.split(['"', ':']).nth(1).expect("a name")).model();
+        (read_test(&format!("[[test]]{entry}"), &model), model)
+    });
+    entries.collect()
+}
+
+fn script_of(test: &Test) -> Script {
+    Script { services: Vec::new(), events: test.events() }
+}
+
+/// The list. An entry stands for every history that needs its events to break its rule in its way.
+struct Known {
+    names: Vec<String>,
+    signatures: Vec<Signature>,
+}
+
+fn known() -> Known {
+    let entries = read_list("known_wrong.toml").into_iter().filter_map(|(test, model)| {
+        let history = script_of(&test).play(&model, read_command);
+        let signature = Wrong::of(script_of(&test), &history)?.signature(&model);
+        Some((test.name, signature))
+    });
+    let (names, signatures) = entries.unzip();
+    Known { names, signatures }
+}
+
+#[test]
+fn known_wrong_histories_fail() {
+    let mut passing = Vec::new();
+    for (test, model) in read_list("known_wrong.toml") {
+        let history = script_of(&test).play(&model, read_command);
+        println!("== {}\n{}{:?}\n", test.name, timeline(&history), history.findings());
+        let is_broken = run(&test, &model, read_command)
+            .checks
+            .iter()
+            .any(|check| !check.met && check.expected.starts_with("rule"));
+        if !is_broken {
+            passing.push(test.name);
+        }
+    }
+    assert!(passing.is_empty(), "these are right now; move them to transcripts.toml: {passing:#?}");
+}
+
+/// Accept a change on purpose with `INSTA_UPDATE=always`.
+#[test]
+fn transcripts_are_unchanged() {
+    let mut text = String::new();
+    for (test, model) in read_list("transcripts.toml") {
+        let result = run(&test, &model, read_command);
+        assert!(result.passed, "{}: {:#?}", test.name, result.checks);
+        text += &format!("== {}\n{}\n", test.name, timeline(&script_of(&test).play(&model, read_command)));
+    }
+    insta::assert_snapshot!("transcripts", text);
+}
+
+#[test]
+fn seed_plays_the_same_history_as_its_script() {
+    for (seed, shape) in (0..).zip(Shape::all()).step_by(5) {
+        let model = shape.model();
+        let search = Search::new(&model, read_command).unwrap();
+        let [(script, first), (_, second)] = [seed; 2].map(|seed| search.draw(seed).unwrap());
+        assert_eq!(timeline(&first), timeline(&second), "{shape}");
+        assert!(timeline(&script.play(&model, read_command)).starts_with(&timeline(&first)), "{shape}");
+    }
+}
+
+/// Plays the seeds of one shape. Returns the number of wrong histories that the list does not have.
+fn search(shape: &Shape, seeds: std::ops::Range<u64>, known: &Known) -> usize {
+    let (model, mut unknown) = (shape.model(), 0);
+    let search = Search::new(&model, read_command).unwrap();
+    for seed in seeds {
+        let (script, history) = search.draw(seed).unwrap();
+        assert!(history.player.mishaps.is_empty(), "{shape}, seed {seed}: {:?}", history.player.mishaps);
+        let Some(mut wrong) = Wrong::of(script, &history) else { continue };
+        match wrong.classify(&known.signatures, &model, read_command) {
+            Some(index) => println!("known: {shape}, seed {seed}: {}", known.names[index]),
+            None => {
+                unknown += 1;
+                let test = wrong.to_test(&format!("{shape}: seed {seed}"));
+                let timeline = timeline(&wrong.script.play(&model, read_command));
+                println!("== {:?}\n# {}\n{test}{timeline}", wrong.finding.breach, wrong.finding);
+            }
+        }
+    }
+    unknown
+}
+
+/// Each shape has seeds of its own, from `SIM_FROM` on. `SIM_SHAPE` selects those with a text in their name.
+#[test]
+fn random_histories_are_right_or_known() {
+    let (first, count) = (env_number("SIM_FROM").unwrap_or(0), env_number("SIM_HISTORIES").unwrap_or(HISTORIES));
+    let (known, selected) = (known(), std::env::var("SIM_SHAPE").unwrap_or_default());
+    let shapes = Mutex::new((0..).zip(Shape::all()).filter(|(_, shape)| shape.to_string().contains(&selected)));
+    let work = || {
+        let next = std::iter::from_fn(|| shapes.lock().unwrap().next());
+        next.map(|(index, shape)| search(&shape, first + index * count..first + (index + 1) * count, &known))
+            .sum::<usize>()
+    };
+    let unknown: usize = std::thread::scope(|scope| {
+        let workers: Vec<_> =
+            (0..std::thread::available_parallelism().unwrap().get()).map(|_| scope.spawn(work)).collect();
+        workers.into_iter().map(|worker| worker.join().unwrap()).sum()
+    });
+    assert_eq!(unknown, 0, "wrong histories that known_wrong.toml does not have are printed above");
+}
+
+/// A kind of run that never occurs is not tested.
+#[test]
+fn random_histories_have_every_kind_of_run() {
+    use RunResult::{Aborted, Done};
+    let (model, mut seen) = (Shape::named("mysql/2/auto").model(), BTreeSet::new());
+    let search = Search::new(&model, read_command).unwrap();
+    let has_all = (0..1_000).any(|seed| {
+        let (_, history) = search.draw(seed).unwrap();
+        seen.extend(history.player.engine().ledger().runs.values().filter_map(|run| {
+            Some(match (&run.purpose, run.kind, run.ended?.0) {
+                (Purpose::Automatic, RunKind::Graceful, Done) => "switchover in an outage",
+                (Purpose::Automatic, RunKind::Graceful, Aborted) => "given-up switchover",
+                (Purpose::Automatic, _, Done) => "failover",
+                (Purpose::Switchover { .. }, _, Done) => "switchover",
+                (Purpose::Switchover { .. }, _, Aborted) => "undone switchover",
+                (Purpose::TwoPrimaries { .. }, _, Done) => "fence",
+                (Purpose::Reprotect { .. }, _, Done) => "reprotect",
+                (Purpose::Reprotect { .. }, _, Aborted) => "cancelled reprotect",
+                _ => return None,
+            })
+        }));
+        seen.len() == 8
+    });
+    assert!(has_all, "only {seen:?}");
+}
