@@ -26,7 +26,7 @@
 //! | S13 | `driver.rs`, `check_command_journaled`. The audit chain is tested with the store (`src/store/tests`) |
 //! | S14 | not here: the engines hold no secrets |
 //! | S16, S17, L4 | `data/checker.rs`, in a separate simulation whose databases have content |
-//! | L5 | `roles/`, in a separate simulation of services with several regions |
+//! | L5 | the simulator of declared services, in the main crate's `simulation` |
 //! | L6, S19 | `model_check/`, in every history of a small world |
 //! | L1 | `sim.rs`, `check_detection_budget`: fault-free outages, including a leader crash |
 //! | L2 | `sim.rs`, `check_termination`: every run has ended or waits after a page, and there is a leader |
@@ -48,7 +48,6 @@ mod mutation;
 mod node;
 mod operators;
 mod probes;
-mod roles;
 #[cfg(feature = "sabotage")]
 mod sabotage;
 mod setup;
