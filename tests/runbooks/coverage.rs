@@ -7,7 +7,7 @@ use failoverd::config::Loaded;
 use kernel::Command;
 use kernel::model::{Arguments, DrillVerdict, PlanName, RunKind, Severity, Step, StepEndKind, StepGuard, StepName};
 
-use crate::simulation::{Faults, Simulation, applies_at_start};
+use crate::operator::{Faults, Rehearsal, applies_at_start};
 use crate::transcripts::{run_scenario, trigger_probes};
 
 /// The steps completed in any simulation, with their plans, and the drills that passed.
@@ -34,7 +34,9 @@ fn plan_variants(plan: &kernel::model::Plan) -> Vec<(Arguments, Faults)> {
     }
     for guard in plan.steps.iter().flat_map(|step: &Step| &step.terms.when) {
         let faults = match guard {
-            StepGuard::Step { step, ended: StepEndKind::Failed } => {
+            StepGuard::Step { step, ended: StepEndKind::Failed }
+                if plan.step(step).is_some_and(|step| step.work.action().is_some()) =>
+            {
                 Faults { refused: BTreeSet::from([step.clone()]), ..Faults::default() }
             }
             StepGuard::Holds(condition) => {
@@ -73,7 +75,7 @@ pub fn execute_all(loaded: &Loaded) -> Coverage {
             let down = trigger_probes(loaded, scenario).into_iter().chain(faults.down).collect();
             coverage
                 .steps
-                .extend(run_scenario(Simulation::coarse(loaded), scenario, Faults { down, ..faults }).completed_steps);
+                .extend(run_scenario(Rehearsal::coarse(loaded), scenario, Faults { down, ..faults }).completed_steps);
         }
     }
     for plan in loaded.settings.plans.iter().filter(|plan| !is_generated(loaded, &plan.name)) {
@@ -87,7 +89,7 @@ pub fn execute_all(loaded: &Loaded) -> Coverage {
                 if kind == RunKind::Graceful && !is_graceful {
                     continue;
                 }
-                let mut sim = Simulation::coarse(loaded);
+                let mut sim = Rehearsal::coarse(loaded);
                 sim.inject(faults.clone());
                 sim.run_for(Duration::from_secs(60));
                 let severity = loaded.settings.severities.first();
@@ -99,7 +101,7 @@ pub fn execute_all(loaded: &Loaded) -> Coverage {
                     public: false,
                 };
                 sim.command(declare).expect("declared");
-                let incident = sim.engine.status(sim.now).declared[0].incident.clone();
+                let incident = sim.engine().status(sim.now()).declared[0].incident.clone();
                 let command = Command::Execute {
                     plan: plan.name.clone(),
                     parameters: parameters.clone(),
@@ -122,12 +124,12 @@ pub fn execute_all(loaded: &Loaded) -> Coverage {
         }
     }
     for drill in loaded.settings.drills.all.iter() {
-        let mut sim = Simulation::coarse(loaded);
+        let mut sim = Rehearsal::coarse(loaded);
         let (plan, target) = (drill.plan.name.clone(), drill.terms.target.clone());
         let answer = sim.command(Command::Drill { plan: plan.clone(), target: Some(target.clone()) });
         let run = answer.unwrap_or_else(|refusal| panic!("drill of {plan}: {}", refusal.message)).run;
         sim.run_until_idle(Duration::from_secs(36 * 3600));
-        let run = &sim.engine.ledger().runs[&run.expect("it has begun")];
+        let run = &sim.engine().ledger().runs[&run.expect("it has begun")];
         if run.judged.as_ref().is_some_and(|judged| judged.verdict == DrillVerdict::Passed) {
             coverage.drills.insert((plan.to_string(), target.to_string()));
         }

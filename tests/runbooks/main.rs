@@ -7,9 +7,9 @@ mod coverage;
 mod example;
 mod files;
 mod handling;
+mod operator;
 mod readme;
 mod runbook;
-mod simulation;
 mod transcripts;
 
 use example::{Example, example_dir};

@@ -10,7 +10,7 @@ use kernel::model::{Audience, Importance, Notice, ProbeName, ScenarioSettings, W
 use providers::notify::templating::renderer::Renderer;
 
 use crate::example::{Example, example_dir};
-use crate::simulation::{Faults, Simulation, applies_at_start};
+use crate::operator::{Faults, Rehearsal, applies_at_start};
 
 /// Maximum duration of a plan, including its manual tasks.
 const MAX_PLAN_DURATION: Duration = Duration::from_secs(36 * 3600);
@@ -23,18 +23,28 @@ pub fn trigger_probes(loaded: &Loaded, scenario: &ScenarioSettings) -> BTreeSet<
     // A declared service loses all its own probes in the region, such as the one that asks the API of its database.
     if let Some(pair) = &scenario.regions {
         let in_region = loaded.settings.probes.iter().filter(|probe| probe.region.as_ref() == Some(&pair.from));
-        let own = in_region.filter(|probe| probe.name.as_str().starts_with(&format!("{}-", scenario.service)));
+        // A scenario within the region may watch the same servers under other names.
+        let local = loaded
+            .settings
+            .scenarios
+            .iter()
+            .filter(|other| other.regions.is_none())
+            .flat_map(|other| &other.replication);
+        let servers: Vec<&ProbeName> = local.flat_map(|pair| pair.primary.iter().chain([&pair.standby])).collect();
+        let own = in_region.filter(|probe| {
+            probe.name.as_str().starts_with(&format!("{}-", scenario.service)) || servers.contains(&&probe.name)
+        });
         probes.extend(own.map(|probe| probe.name.clone()));
     }
     probes
 }
 
 /// Simulates a scenario from the outage to the recovery.
-pub fn run_scenario(mut sim: Simulation, scenario: &ScenarioSettings, faults: Faults) -> Simulation {
+pub fn run_scenario(mut sim: Rehearsal, scenario: &ScenarioSettings, faults: Faults) -> Rehearsal {
     sim.inject(faults);
     let timeout = scenario.confirm_for.get() + scenario.rto.get() + Duration::from_secs(600);
-    let start = sim.now.mono;
-    while sim.now.mono.since(start) < timeout && sim.engine.ledger().runs.values().next().is_none() {
+    let start = sim.now().mono;
+    while sim.now().mono.since(start) < timeout && sim.engine().ledger().runs.values().next().is_none() {
         sim.run_for(Duration::from_secs(30));
     }
     sim.run_until_idle(MAX_PLAN_DURATION);
@@ -97,12 +107,12 @@ pub fn check(example: &str) {
     let mut text = String::new();
     for scenario in loaded.settings.scenarios.iter().filter(|scenario| applies_at_start(scenario)) {
         let faults = Faults { down: trigger_probes(&loaded, scenario), ..Faults::default() };
-        let sim = run_scenario(Simulation::new(&loaded), scenario, faults);
-        let incidents = sim.engine.incidents();
+        let sim = run_scenario(Rehearsal::new(&loaded), scenario, faults);
+        let incidents = sim.engine().incidents();
         assert!(!incidents.is_empty(), "{example}: {} opens no incident", scenario.name);
         assert!(incidents.iter().all(|incident| incident.closed.is_some()), "{example}: {}", scenario.name);
         let _ = writeln!(text, "{} ({})", scenario.name, scenario.severity);
-        text.push_str(&transcript(&loaded, &sim.notices, sim.outage_start));
+        text.push_str(&transcript(&loaded, &sim.simulator.notices, sim.outage_start));
     }
     insta::with_settings!({ snapshot_path => "snapshots", prepend_module_to_snapshot => false, omit_expression => true }, {
         insta::assert_snapshot!(example, text);
