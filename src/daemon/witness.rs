@@ -1,6 +1,7 @@
 //! `failoverd witness NAME`: runs the daemon's probes from another failure domain and serves its votes. It makes no
 //! decisions, changes nothing and stores nothing.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -28,6 +29,7 @@ use crate::config::load::{LoadOptions, Loaded};
 use crate::config::raw::Vantages;
 use crate::metrics::Metrics;
 use kernel::model::{Mode, Settings, VantageId};
+use kernel::plan::Parts;
 use kernel::report::view::{FileEdit, StatusView};
 use kernel::{Engine, EngineEffect, EngineEvent};
 use providers::scheduler::SchedulerEvent;
@@ -79,13 +81,24 @@ fn witness_settings(loaded: &Loaded, name: &VantageId) -> Result<Settings, Start
     })
 }
 
+/// Only a daemon may log in to the machines of a process.
+fn without_process_probes(mut loaded: Loaded) -> Loaded {
+    let parts = Parts::new(&loaded.settings);
+    let of_processes: HashSet<_> = parts.process_probes().collect();
+    loaded.probes.retain(|probe| !of_processes.contains(&probe.name));
+    loaded.settings.probes.retain(|probe| !of_processes.contains(&probe.name));
+    loaded
+}
+
 /// Runs a witness until shutdown is requested.
 ///
 /// # Errors
 /// Returns a [`StartError`] that names the remedy.
 pub async fn run(loaded: Loaded, load_options: LoadOptions, name: &str) -> Result<(), StartError> {
     let log = logging::init(&loaded.file.log)?;
-    run_witness(&loaded, load_options, &name.into()).await.map_err(|error| error.log_if_structured(&log))
+    run_witness(&without_process_probes(loaded), load_options, &name.into())
+        .await
+        .map_err(|error| error.log_if_structured(&log))
 }
 
 async fn run_witness(loaded: &Loaded, load_options: LoadOptions, name: &VantageId) -> Result<(), StartError> {
@@ -211,7 +224,9 @@ impl Witness {
 
     async fn reload(&mut self) {
         self.systemd.reloading();
-        if let Err(error) = load_config(&self.load_options).await.and_then(|loaded| self.reconfigure(&loaded)) {
+        if let Err(error) =
+            load_config(&self.load_options).await.and_then(|loaded| self.reconfigure(&without_process_probes(loaded)))
+        {
             self.metrics.config_reload(false);
             error.log();
         }

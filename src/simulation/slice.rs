@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::model::Model;
 use kernel::model::{Condition, PlanName, ProbeName, ScenarioSettings, ServiceName, Settings, Work};
+use kernel::plan::Parts;
 
 /// Returns the settings of the daemon that outlives these places, for these services or else for all.
 pub(super) fn settings_for(model: &Model, services: &[ServiceName], lost: &[&str]) -> Settings {
@@ -19,6 +20,7 @@ pub(super) struct Slicer<'a> {
     /// The settings without probes, services, scenarios and plans.
     empty: Settings,
     scenarios: BTreeMap<&'a ServiceName, Vec<usize>>,
+    parts: Parts,
 }
 
 impl<'a> Slicer<'a> {
@@ -34,7 +36,7 @@ impl<'a> Slicer<'a> {
             plans: Vec::new(),
             ..all.clone()
         };
-        Self { all, empty, scenarios }
+        Self { all, empty, scenarios, parts: Parts::new(all) }
     }
 
     pub(super) fn scenarios_of(
@@ -63,8 +65,7 @@ impl<'a> Slicer<'a> {
                 probes.insert(probe.clone());
             }
         }
-        let placements = slice.services.iter().filter_map(|service| service.placement.as_ref());
-        probes.extend(placements.flat_map(|placement| placement.traffic_probes.values()).cloned());
+        probes.extend(services.iter().flat_map(|service| self.parts.probes_of(service)).cloned());
         let windows = probes.iter().filter_map(|probe| self.all.probe(probe)?.window.as_ref());
         let sources: Vec<ProbeName> = windows.flat_map(|window| window.of.clone()).collect();
         probes.extend(sources);

@@ -5,7 +5,7 @@ pub mod drills;
 mod live_server;
 mod name_prefixes;
 pub mod references;
-mod regional;
+pub(crate) mod regional;
 mod services;
 mod steps;
 mod targets;

@@ -68,7 +68,7 @@ pub(super) fn part_label(kind: &str, index: usize) -> String {
 }
 
 /// Returns the name of a part's probe in one region.
-pub(super) fn part_probe(service: &str, label: &str, region: &str) -> String {
+pub(crate) fn part_probe(service: &str, label: &str, region: &str) -> String {
     format!("{service}-{label}-{region}")
 }
 

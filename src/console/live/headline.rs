@@ -64,7 +64,8 @@ fn without_outage(cx: &Inputs<'_>) -> (Tone, String) {
             return (tone, format!("{text} {}.", format_services(&services)));
         }
     }
-    let is_doubtful = cx.is_overview() && cx.status.probes.iter().any(|probe| probe.health != Health::Up);
+    let is_doubtful =
+        cx.is_overview() && cx.status.probes.iter().any(|probe| probe.health_for_its_role() != Health::Up);
     let is_exposed = cx.services.iter().any(|service| service.unprotected.is_some());
     let tone = if is_doubtful || is_exposed { Tone::Warn } else { Tone::Good };
     match (&cx.services[..], &cx.target.service) {
@@ -113,7 +114,7 @@ pub(super) fn subtitle(cx: &Inputs<'_>) -> String {
             parts.push(format!("It comes after {}.", format_names(&after)));
         }
     }
-    let not_up = cx.status.probes.iter().filter(|probe| probe.health != Health::Up).count();
+    let not_up = cx.status.probes.iter().filter(|probe| probe.health_for_its_role() != Health::Up).count();
     if cx.is_overview() && parts.is_empty() && not_up > 0 && cx.down_services().is_empty() {
         parts.push(format!("Probes that are not up: {not_up}."));
     }

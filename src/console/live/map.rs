@@ -269,7 +269,7 @@ fn standby_tile(cx: &Inputs<'_>, service: &Service<'_>, region: Option<&RegionNa
 }
 
 fn region(name: Option<&RegionName>, count: usize, mut probes: Vec<&ProbeView>, shows_lag: bool) -> Region {
-    let with = |health: Health| probes.iter().filter(|probe| probe.health == health).count();
+    let with = |health: Health| probes.iter().filter(|probe| probe.health_for_its_role() == health).count();
     let (tone, health) = match (with(Health::Down), with(Health::Unknown), probes.len()) {
         (_, _, 0) => (Tone::Plain, "no probes".to_owned()),
         (0, 0, _) => (Tone::Good, "up".to_owned()),
@@ -279,7 +279,7 @@ fn region(name: Option<&RegionName>, count: usize, mut probes: Vec<&ProbeView>, 
     };
     // Of many probes, a few that are not up stand for the others.
     if probes.len() > MAX_PROBES {
-        probes.retain(|probe| probe.health != Health::Up || probe.degraded);
+        probes.retain(|probe| probe.health_for_its_role() != Health::Up || probe.degraded);
         probes.truncate(if probes.len() > MAX_PROBES { 1 } else { MAX_PROBES });
     }
     Region {
@@ -300,6 +300,7 @@ fn probe_line(probe: &ProbeView, shows_lag: bool) -> Line {
     let (tone, health) = match probe.health {
         Health::Up if probe.degraded => (Tone::Warn, "degraded"),
         Health::Up => (Tone::Good, "up"),
+        Health::Down if probe.health_for_its_role() == Health::Up => (Tone::Good, "down"),
         Health::Down => (Tone::Bad, "down"),
         Health::Unknown => (Tone::Warn, "unknown"),
     };

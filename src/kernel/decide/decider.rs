@@ -19,7 +19,7 @@ use crate::model::{
 use crate::notify::notifier::carry_over;
 use crate::plan::correlation::{RelatedScenarios, related_scenarios};
 use crate::plan::service_index::ServiceIndex;
-use crate::plan::{RecordTtl, Units};
+use crate::plan::{Parts, RecordTtl, Units};
 
 /// The decision state that is not in the journal.
 #[derive(Debug)]
@@ -47,6 +47,7 @@ pub(crate) struct Decider {
     pub(super) due_requests: BTreeMap<(IncidentId, Severity), DueRequest>,
     /// The scenarios with `from` and `to` of each service.
     directions: HashMap<ServiceName, Vec<ScenarioIndex>>,
+    parts: Parts,
     units: Units,
     pub(super) members: RefCell<MembersCache>,
     /// True if a service has `after`.
@@ -72,6 +73,7 @@ impl Decider {
             pending_commands: Vec::new(),
             due_requests: BTreeMap::new(),
             directions: index_directions(&settings),
+            parts: Parts::new(&settings),
             units: Units::default(),
             members: RefCell::default(),
             has_dependencies: has_dependencies(&settings),
@@ -92,6 +94,7 @@ impl Decider {
         self.services = ServiceIndex::new(&settings);
         self.severity_ranks = rank_severities(&settings);
         self.directions = index_directions(&settings);
+        self.parts = Parts::new(&settings);
         self.has_dependencies = has_dependencies(&settings);
         self.scenarios = carry_over(&self.settings, &settings, std::mem::take(&mut self.scenarios));
         self.settings = settings;
@@ -139,6 +142,10 @@ impl Decider {
 
     pub(crate) fn directions_of(&self, service: &ServiceName) -> &[ScenarioIndex] {
         self.directions.get(service).map_or(&[], Vec::as_slice)
+    }
+
+    pub(crate) fn parts(&self) -> &Parts {
+        &self.parts
     }
 
     pub(crate) fn units(&self) -> &Units {

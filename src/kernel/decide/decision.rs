@@ -16,6 +16,7 @@ use crate::decide::outlook::predict_outlook;
 use crate::decide::placement::advice::{advise, cost_of, with_other_choices};
 use crate::decide::placement::observe::assess;
 use crate::decide::placement::observe::fault::unproven_benefit;
+use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::situation::{ACTIVE, Database, Replication, Writes};
 use crate::decide::policy::{effective_mode, plan_duration};
 use crate::decide::regions::source::check_overwrite;
@@ -114,13 +115,22 @@ fn ways_out(cx: GuardContext<'_>, id: &IncidentId, reason: &Hold) -> Advice {
             Some(direction) => with_other_choices(inputs, now, direction, remedy),
             None => Advice(remedy),
         },
-        None if scenario.regions.is_some() => advise(inputs, now, &scenario.service),
+        None if scenario.regions.is_some() => {
+            let services = awaited_service(inputs, reason).into_iter().chain([&scenario.service]);
+            Advice(services.flat_map(|service| advise(inputs, now, service).0).collect())
+        }
         None if admit(inputs, now, Request::new(Occasion::Command, scenario)).is_ok() => {
             Advice(vec![Suggestion::FailOverAnyway { scenario: scenario.name.clone() }])
         }
         None => Advice::default(),
     };
     if advice.is_empty() { Advice(vec![Suggestion::Explain { label: scenario.label().to_owned() }]) } else { advice }
+}
+
+/// Returns the service that a hold waits for, unless that has a run. Its failover ends both outages.
+fn awaited_service<'a>(inputs: Inputs<'_>, reason: &'a Hold) -> Option<&'a ServiceName> {
+    let Hold::ServiceStuck { service, .. } = reason else { return None };
+    inputs.ledger.active_run_of(service).is_none().then_some(service)
 }
 
 /// Returns the command that overrules a hold, if there is one, after what an operator must know first.
@@ -210,7 +220,7 @@ fn suggest_rejoin(inputs: Inputs<'_>, now: Now, service: &ServiceName) -> Option
             active: direction.pair.from.clone(),
             standby: direction.pair.to.clone(),
             takes: plan_duration(inputs.ledger, plan),
-            cost: (region.extra != Writes::None).then(|| cost_of(&assessment, ACTIVE)),
+            cost: (region.extra != Writes::None).then(|| cost_of(inputs, now, &assessment, ACTIVE)),
         })
     })
 }
@@ -311,6 +321,13 @@ fn needs_operator(
 ) -> bool {
     match reason {
         Hold::Tilt { .. } => false,
+        // A standby that has just rejoined has yet to say so.
+        Hold::LagUnknown { .. }
+            if Direction::at(inputs.settings, index)
+                .is_some_and(|direction| Observed::new(inputs, now, direction).awaits_results()) =>
+        {
+            false
+        }
         Hold::Inconclusive { .. } => {
             inputs.notifier.scenario(index).is_unevaluable
                 && startup_grace_guard(inputs.monitor, now).hold_reason.is_none()

@@ -3,7 +3,7 @@
 use crate::decide::context::{DecideContext, Inputs};
 use crate::detect::voting::quorum_loss::Outage;
 use crate::model::indexes::ScenarioIndex;
-use crate::model::{Condition, ExpectedState, MaintenanceWindow, Now, ScenarioSettings, Subject, Truth};
+use crate::model::{Condition, ExpectedState, Hold, MaintenanceWindow, Now, ScenarioSettings, Subject, Truth};
 
 /// Returns the condition's value without the failures that a window explains. An incident that is open keeps its
 /// value, so that it is not reported as over; it is silenced instead.
@@ -62,4 +62,8 @@ pub(crate) fn blocking_window<'a>(inputs: Inputs<'a>, scenario: &ScenarioSetting
     let shares = |other| scenario.regions.is_some() && inputs.decider.units().is_same_group(&scenario.service, other);
     let of_unit = maintenance.windows().iter().filter(|window| window.scope.services.iter().any(shares));
     of_probes.chain(of_unit).chain(maintenance.of_service(&scenario.service)).max_by_key(|window| window.end)
+}
+
+pub(crate) fn maintenance_hold(inputs: Inputs<'_>, scenario: &ScenarioSettings) -> Option<Hold> {
+    Some(Hold::Maintenance { window: Box::new(blocking_window(inputs, scenario)?.clone()) })
 }

@@ -2,7 +2,8 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::decider::Decider;
-use crate::decide::regions::stored::is_active;
+use crate::decide::placement::observe::parts::is_application_excused;
+use crate::decide::regions::stored::{Direction, is_active};
 use crate::detect::monitor::Monitor;
 use crate::detect::voting::quorum_loss::Outage;
 use crate::journal::state::incident::Incident;
@@ -57,7 +58,13 @@ pub(crate) fn evaluate_condition(inputs: Inputs<'_>, now: Now, scenario: &Scenar
     if has_left_region(inputs.ledger, scenario) {
         return Outage { truth: Truth::False, lacks_quorum: false };
     }
-    let Some(watched) = &scenario.watches_after else { return inputs.monitor.outage(&scenario.when, now.mono) };
+    let Some(watched) = &scenario.watches_after else {
+        let outage = inputs.monitor.outage(&scenario.when, now.mono);
+        let is_excused = outage.truth == Truth::True
+            && Direction::named(inputs.settings, inputs, &scenario.name)
+                .is_some_and(|direction| is_application_excused(inputs, now, direction));
+        return if is_excused { Outage { truth: Truth::False, lacks_quorum: false } } else { outage };
+    };
     let is_open = inputs.ledger.open_incident(&scenario.name).is_some();
     // A failback takes this side down on purpose.
     let is_leaving = |run: &RunLedger| run.is_failback() && run.has_changes() && !is_open;

@@ -26,7 +26,7 @@ pub(crate) struct ScenarioState {
     pub(crate) downtime: Downtime,
     /// True if a maintenance window explains a failure.
     pub(crate) is_silenced: bool,
-    /// The end of the last such window, or of an incident that was replaced. No outage starts before it.
+    /// The end of the last such window, of a drain, or of an incident that was replaced. No outage starts before it.
     pub(crate) silenced_until: Option<MonoTime>,
     /// The time since which the databases or the traffic have differed from the stored roles.
     pub(crate) differs_since: Option<MonoTime>,

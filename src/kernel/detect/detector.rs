@@ -138,6 +138,9 @@ pub(crate) struct Detector {
     /// Primary only: the last time that it went backwards.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) setback: Option<Box<Setback>>,
+    /// Primary only: true if it refused writes already before the restart that has left it held.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) was_fenced_before_hold: bool,
     /// Replica only: its identity at its source. `source` holds the source's address.
     #[serde(default)]
     pub(crate) follower: Option<Box<Follower>>,
@@ -196,6 +199,7 @@ impl Detector {
             replica_at: None,
             streamed_at: None,
             setback: None,
+            was_fenced_before_hold: false,
             follower: None,
             source: None,
             emptied_at: None,
@@ -272,7 +276,7 @@ impl Detector {
     /// Returns the facts whose change calls for an evaluation.
     fn replication_state(&self) -> impl PartialEq + use<> {
         let streaming = self.facts.as_ref().and_then(|facts| facts.streaming);
-        let flags = [Symptom::Held, Symptom::ReplicationBroken].map(|symptom| self.has(symptom));
+        let flags = [Symptom::Held, Symptom::ReplicationBroken, Symptom::Stopped].map(|symptom| self.has(symptom));
         let role = (self.role(), self.is_fenced(), self.is_writable_replica(), flags);
         let marks = (self.epoch(), self.other_daemon().is_some(), self.setback.as_deref().copied());
         let streaming = if self.role() == Some(Role::Replica) { streaming } else { None };
@@ -453,6 +457,9 @@ impl Detector {
             self.replica_at = Some(started);
             self.follower = facts.follower.clone().map(Box::new).or(self.follower.take());
             self.source = facts.source.clone().or(self.source.take());
+        }
+        if !self.has(Symptom::Held) {
+            self.was_fenced_before_hold = facts.has(Symptom::Held) && self.is_fenced();
         }
         self.facts_at = Some(started);
         self.facts = Some(facts);

@@ -4,12 +4,16 @@
 //! but the verdicts in its condition can then change it: requirements, extent, correlation and service dependencies
 //! matter only once there is an incident. Verdicts are compared by value, because votes are not all that changes
 //! them: so do windows, anchors, witnesses, tilt and the expiry or renewal of a vote.
+//!
+//! A service with `regions` that is at rest is idle too. It depends on the probes of all its parts, and on what they
+//! report beside their verdicts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::detect::monitor::Monitor;
 use crate::model::indexes::ScenarioIndex;
-use crate::model::{ExpectedState, Health, MonoTime, Settings};
+use crate::model::{Condition, ExpectedState, Health, MonoTime, ProbeName, ServiceName, Settings};
+use crate::plan::Parts;
 
 /// The scenarios that an evaluation covers. Each variant includes those before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,6 +35,10 @@ struct Input {
     tests_degraded: bool,
     /// The verdict at the last refresh, and whether it was degraded.
     last: Option<(Health, bool)>,
+    /// The scenarios of the services that the probe watches a part of.
+    directions: Vec<ScenarioIndex>,
+    /// The time of the probe's newest report at the last refresh.
+    reported_at: Option<MonoTime>,
 }
 
 /// The index from probes to the scenarios whose conditions refer to them.
@@ -55,6 +63,11 @@ impl Dependencies {
                 input.tests_degraded |= subject.is == ExpectedState::Degraded;
             }
         }
+        for (directions, probes) in services_with_regions(settings).into_values() {
+            for probe in probes.iter().filter_map(|probe| monitor.index_of(probe)) {
+                inputs.entry(probe).or_default().directions.extend(&directions);
+            }
+        }
         Self { inputs, is_idle: vec![false; settings.scenarios.len()] }
     }
 
@@ -64,7 +77,11 @@ impl Dependencies {
             let current =
                 (monitor.verdict(probe, now).health(), input.tests_degraded && monitor.is_degraded(probe, now));
             if input.last.replace(current) != Some(current) {
-                input.scenarios.iter().for_each(|&scenario| self.is_idle[scenario] = false);
+                input.scenarios.iter().chain(&input.directions).for_each(|&scenario| self.is_idle[scenario] = false);
+            }
+            let reported_at = monitor.detector_at(probe).facts_at;
+            if std::mem::replace(&mut input.reported_at, reported_at) != reported_at {
+                input.directions.iter().for_each(|&scenario| self.is_idle[scenario] = false);
             }
         }
     }
@@ -77,4 +94,21 @@ impl Dependencies {
     pub(super) fn set_idle(&mut self, scenario: ScenarioIndex, is_idle: bool) {
         self.is_idle[scenario] = is_idle;
     }
+}
+
+/// Returns the scenarios of each service with `regions`, and the probes of all its parts.
+fn services_with_regions(settings: &Settings) -> BTreeMap<&ServiceName, (Vec<ScenarioIndex>, BTreeSet<ProbeName>)> {
+    let (parts, mut services) = (Parts::new(settings), BTreeMap::<_, (Vec<_>, BTreeSet<_>)>::new());
+    for (index, scenario) in ScenarioIndex::enumerate(&settings.scenarios) {
+        let Some(pair) = &scenario.regions else { continue };
+        let (directions, probes) = services.entry(&scenario.service).or_default();
+        directions.push(index);
+        let conditions =
+            scenario.requires.iter().chain(&scenario.unless).chain(&pair.reprotect_when).chain([&scenario.when]);
+        probes.extend(conditions.flat_map(Condition::subjects).map(|subject| subject.probe.clone()));
+        probes.extend(
+            scenario.replication.iter().map(|pair| &pair.standby).chain(parts.probes_of(&scenario.service)).cloned(),
+        );
+    }
+    services
 }

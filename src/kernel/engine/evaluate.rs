@@ -9,6 +9,7 @@ use crate::decide::decision::{RecordedDecision, announce, decide_and_record};
 use crate::decide::incident::{close_incident, close_orphans, record_evidence, track_incident};
 use crate::decide::new_side::{evaluate_condition, is_dormant};
 use crate::decide::placement::observe::control::adopt_scenario_epoch;
+use crate::decide::placement::observe::parts::is_application_excused;
 use crate::decide::regions::stored::{Direction, reset_removed_regions};
 use crate::decide::regions::target::is_left_to_other;
 use crate::decide::replication::role_sync::sync_roles;
@@ -159,7 +160,12 @@ impl Engine {
             let incident =
                 is_owner.then(|| track_incident(&mut self.decide_context(), now, index, scenario, truth)).flatten();
             // The probes of a standby region serve no customers.
-            let watched = if is_owner { truth } else { Truth::True };
+            let is_excused =
+                direction.is_some_and(|direction| is_owner && is_application_excused(self.inputs(), now, direction));
+            if is_excused && truth == Truth::False {
+                self.decider.state_mut(index).silenced_until = Some(now.mono);
+            }
+            let watched = if is_owner && !is_excused { truth } else { Truth::True };
             track_down_probes(&mut self.decide_context(), now, index, scenario, watched);
             if truth == Truth::False {
                 cleared.push(index);
@@ -205,7 +211,10 @@ impl Engine {
             // Retry if the record could not be written.
             self.decider.state_mut(index).is_settled &= self.journal.ledger().open_incident(&scenario.name).is_none();
             let awaits_failback = fail_back_when_due(&mut self.run_context(), now, index, scenario);
-            let is_idle = self.decider.state(index).is_settled && scenario.replication.is_empty() && !awaits_failback;
+            let state = self.decider.state(index);
+            let is_idle = state.is_settled
+                && !awaits_failback
+                && (scenario.replication.is_empty() || (scenario.regions.is_some() && state.wake.is_none()));
             self.dependencies.set_idle(index, is_idle && is_refreshed);
         }
         // 8. Report probes that are down without an incident.
@@ -216,7 +225,7 @@ impl Engine {
 }
 
 /// True if the scenario only waits for an event: a verdict, an operator, a timer or the end of its run. With
-/// replication, every observation may matter.
+/// replication, every observation may matter, unless its service is supervised and at rest.
 fn is_settled(scenario: &ScenarioSettings, truth: Truth, decided: Option<&RecordedDecision>) -> bool {
     let has_run = |decided: &RecordedDecision| {
         matches!(decided.decision(), PolicyDecision::Hold(Hold::RunActive { .. } | Hold::AlreadyRun { .. }))
@@ -226,5 +235,5 @@ fn is_settled(scenario: &ScenarioSettings, truth: Truth, decided: Option<&Record
         Truth::True => decided.is_some_and(has_run),
         Truth::Unknown => false,
     };
-    is_waiting && scenario.replication.is_empty()
+    is_waiting && (scenario.replication.is_empty() || (scenario.regions.is_some() && truth == Truth::False))
 }

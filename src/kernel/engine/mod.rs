@@ -25,6 +25,7 @@ use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::decider::Decider;
 use crate::decide::decision::restore_notified_reasons;
 use crate::decide::regions::edited::reset_edited_roles;
+use crate::decide::replication::evidence::renew_replication;
 use crate::decide::replication::evidence::restore_replication;
 use crate::decide::replication::role_sync::sync_roles;
 use crate::detect::monitor::Monitor;
@@ -271,6 +272,7 @@ impl Engine {
             }
             EngineEvent::Ending => {
                 self.status.begin_shutdown();
+                renew_replication(&mut self.decide_context(), now);
                 true
             }
             EngineEvent::Leads { term } => {

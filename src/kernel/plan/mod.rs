@@ -7,6 +7,7 @@ pub(crate) mod edit;
 mod failover_target;
 pub mod layout;
 pub(crate) mod moves;
+pub(crate) mod parts;
 pub(crate) mod recovery_schedule;
 mod recovery_time;
 mod region;
@@ -20,6 +21,8 @@ pub use correlation::{correlation_budget, correlation_budgets};
 pub(crate) use detection_time::fall_budget;
 pub use detection_time::{MAX_IN_FLIGHT, detection_budget};
 pub use failover_target::{home_region, left_region, shared_regions, target_region, with_target_scenarios};
+#[doc(hidden)]
+pub use parts::{Parts, RECORD_SUFFIX};
 pub use recovery_schedule::{DelayedRecovery, ScheduledRecovery, delayed_recoveries, schedule_recoveries};
 pub use recovery_time::{
     RecordTtl, RecoveryBudget, cache_time, cache_time_of, default_estimate, precheck_budget, recovery_budget,

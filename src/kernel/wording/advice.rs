@@ -55,6 +55,10 @@ pub(crate) enum Suggestion {
         takes: Duration,
         cost: Option<Cost>,
     },
+    /// It is not known which choice keeps the clients' writes.
+    LookFirst {
+        service: ServiceName,
+    },
     Explain {
         label: String,
     },
@@ -79,6 +83,9 @@ impl fmt::Display for Suggestion {
                 let (takes, cost) = (format_span(*takes), optional(", ", cost.as_ref(), ""));
                 let command = CommandLine { service, region: active, remedy: Remedy::Reprotect { discard: false } };
                 write!(f, "To {goal}, first make {standby} a standby (about {takes}){cost}: {command}")
+            }
+            Self::LookFirst { service } => {
+                write!(f, "It is not known which writes matter more, so look first: `failoverd explain {service}`")
             }
             Self::Explain { label } => write!(f, "To see what must change: `failoverd explain {label}`"),
         }
@@ -140,19 +147,38 @@ impl fmt::Display for Caveat {
 #[derive(Clone, Debug)]
 pub(crate) enum Cost {
     Nothing,
-    UpTo { holders: Vec<RegionName>, span: Duration },
-    Unknown { holders: Vec<RegionName> },
+    UpTo {
+        holders: Vec<RegionName>,
+        span: Duration,
+    },
+    Unknown {
+        holders: Vec<RegionName>,
+    },
+    /// For a service with several databases. A span is `None` if it is unknown.
+    ByDatabase {
+        holders: Vec<RegionName>,
+        spans: Vec<(ProbeName, Option<Duration>)>,
+    },
 }
 
 impl fmt::Display for Cost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (holders, amount) = match self {
             Self::Nothing => return f.write_str("which loses nothing"),
-            Self::UpTo { holders, span } => (holders, format!("up to {} so far", format_span(*span))),
-            Self::Unknown { holders } => (holders, "an unknown amount".to_owned()),
+            Self::UpTo { holders, span } => (holders, amount(Some(*span))),
+            Self::Unknown { holders } => (holders, amount(None)),
+            Self::ByDatabase { holders, spans } => {
+                let each: Vec<String> =
+                    spans.iter().map(|(probe, span)| format!("{probe}: {}", amount(*span))).collect();
+                (holders, each.join("; "))
+            }
         };
         write!(f, "without the writes that only {} has ({amount})", join(holders, " or "))
     }
+}
+
+fn amount(span: Option<Duration>) -> String {
+    span.map_or_else(|| "an unknown amount".to_owned(), |span| format!("up to {} so far", format_span(span)))
 }
 
 /// The command that carries out a choice.

@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::advice::Advice;
 use super::headline::join;
-use crate::model::{Epoch, RegionName, ServiceName};
+use crate::model::{Epoch, ProbeName, RegionName, ServiceName};
 
 /// A conflict that the region `other` shows, with the choices that resolve it.
 #[derive(Clone, Debug)]
@@ -40,7 +40,12 @@ pub(crate) enum ConflictFact {
         is_in_window: bool,
     },
     WritableStandby,
-    TrafficAtStandby,
+    TestCopy,
+    ProcessStopped,
+    /// `probes` say which of several names lead there.
+    TrafficAtStandby {
+        probes: Vec<ProbeName>,
+    },
     TrafficUnknown,
 }
 
@@ -103,7 +108,17 @@ impl fmt::Display for ConflictReport {
                 "two servers accept writes: the standby in {other} is not read-only, and what is written there is \
                  missing in {active}. Make it read-only, or run `failoverd reprotect {service}`"
             ),
-            ConflictFact::TrafficAtStandby => format!("traffic goes to {other}, but the active region is {active}"),
+            ConflictFact::TestCopy => format!(
+                "the database in {other} accepts writes, but the active region is {active}. That looks like a test, so \
+                 neither is fenced. Clients go to {active}"
+            ),
+            ConflictFact::ProcessStopped => {
+                format!("its process does not run in {active}, and the command to stay there starts it")
+            }
+            ConflictFact::TrafficAtStandby { probes } => {
+                let names = if probes.is_empty() { String::new() } else { format!(" ({})", join(probes, ", ")) };
+                format!("traffic goes to {other}{names}, but the active region is {active}")
+            }
             ConflictFact::TrafficUnknown => format!(
                 "{other} is not made a standby, because its traffic probes do not show that clients go to {active}. If \
                  they do, run `failoverd reprotect {service}`"

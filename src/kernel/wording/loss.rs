@@ -29,6 +29,9 @@ pub(crate) enum Incomparable {
     PromotionForgotten {
         new: ProbeName,
     },
+    WrittenAfterSetback {
+        old: ProbeName,
+    },
     NoPosition {
         old: ProbeName,
     },
@@ -46,6 +49,7 @@ impl fmt::Display for Incomparable {
             Self::PromotionForgotten { new } => {
                 write!(f, "{new} does not report where it was promoted: it has restarted since")
             }
+            Self::WrittenAfterSetback { old } => write!(f, "{old} has gone backwards, and has taken writes since"),
             Self::NoPosition { old } => write!(f, "{old} reports no position"),
         }
     }

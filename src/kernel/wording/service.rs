@@ -6,8 +6,8 @@ use super::loss::WritesReport;
 use super::names::{Generated, plan_phrase};
 use crate::model::time_format::format_dated;
 use crate::model::{
-    AbortCause, Adjustment, AdjustmentKind, DrillTarget, DrillVerdict, HumanDuration, PlanName, RegionName, RunId,
-    ScenarioName, ServiceName, StepName, WallTime,
+    AbortCause, Adjustment, AdjustmentKind, DrillTarget, DrillVerdict, HumanDuration, PlanName, ProbeName, RegionName,
+    RunId, ScenarioName, ServiceName, StepName, WallTime,
 };
 
 #[derive(Debug)]
@@ -26,6 +26,18 @@ pub(crate) enum ServiceFact<'a> {
         text: &'a str,
     },
     ConflictOver {
+        region: &'a RegionName,
+    },
+    RunsWithUnit {
+        region: &'a RegionName,
+    },
+    StandbyServes {
+        region: &'a RegionName,
+        active: &'a RegionName,
+    },
+    ProcessRunsTwice {
+        probe: &'a ProbeName,
+        active: &'a RegionName,
         region: &'a RegionName,
     },
     RegionRemoved {
@@ -159,6 +171,16 @@ impl ServiceFact<'_> {
             Self::Conflict { text } => format!("{service}: {text}"),
             Self::WritesSaved { report, run } => format!("{service}: {}", report.of_run(run)),
             Self::ConflictOver { region } => format!("{service} runs only in {region} again"),
+            Self::RunsWithUnit { region } => {
+                format!("{service}: {region} is its active region now, because its database has moved there")
+            }
+            Self::StandbyServes { region, active } => format!(
+                "{service}: clients go to {region}, which serves them from the database in {active}. Nothing is changed"
+            ),
+            Self::ProcessRunsTwice { probe, active, region } => format!(
+                "{service}: a process that must run only in {active} runs in {region} too ({probe}). Stop it there, and \
+                 keep it from starting at boot"
+            ),
             Self::RegionRemoved { removed, first } => format!(
                 "{service} ran in {removed}, which is no longer one of its regions. It now counts as running in {first}; \
                  check that with `failoverd services`"

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::Verb;
 use super::observer::{RUNNING, STOPPED};
 use crate::sdk::config::SecretText;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
-use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage};
+use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage, api_probe};
 
 /// A process on machines of your own, which commands start and stop. They run on the daemon's host, as by `exec.run`.
 ///
@@ -28,7 +28,7 @@ pub(crate) struct ProcessPart {
     /// Command that stops it.
     stop: Vec<String>,
     /// Command that asks whether it runs, as `systemctl is-active` does. Exit code 0 means yes, 1 to 3 mean no, and any
-    /// other that it is unknown.
+    /// other that it is unknown. It runs every 10 s for each region.
     status: Vec<String>,
     /// Environment variables of the commands. Use a secret reference for a secret value: `{ file = "…" }`.
     #[serde(default)]
@@ -51,6 +51,12 @@ impl ProcessPart {
 }
 
 impl Part for ProcessPart {
+    fn probe(site: &Site<'_, Self>) -> Option<Value> {
+        let part = site.settings;
+        let command = [&[RUNNING.to_owned()], &part.via[..], &part.status].concat();
+        Some(api_probe("exec", &json!({ "command": command, "environment": part.env }), None))
+    }
+
     fn steps(stage: Stage, change: &Change<'_, Self>) -> Vec<PartStep> {
         let part = change.scaled_site(stage).settings;
         let is_idle_as_standby = part.standby == Some(0) || part.active_only == Some(true);

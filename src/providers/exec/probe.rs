@@ -7,7 +7,9 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use super::ExecProbe;
+use super::observer::{Observer, Question};
 use super::perfdata::parse_perfdata;
+use super::run::describe_ending;
 use super::settings::check_command;
 use crate::sdk::clients::Redactor;
 use crate::sdk::config::diagnostics::report::Report;
@@ -23,7 +25,8 @@ use crate::sdk::prober::{ProbeBuildError, ProbeContext, read_secret};
 use crate::sdk::sanitize::redact::redact;
 use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{Cause, CauseKind, HumanDuration, ProbeFacts, ProbeObservation};
+use kernel::model::{Cause, CauseKind, HumanDuration, Measurement, ProbeFacts, ProbeObservation, Symptom};
+use kernel::report::view::ProbeView;
 
 /// Maximum number of bytes retained per output stream.
 const MAX_OUTPUT_BYTES: usize = 64 * 1024;
@@ -42,7 +45,7 @@ impl Exec {
     /// # Errors
     /// Fails unless the command starts with an absolute path.
     pub(crate) fn new(config: &ExecProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
-        match config.command.first() {
+        match program_of(&config.command).first() {
             None => return Err(ProbeBuildError::new("command", "names no program")),
             Some(path) if !path.starts_with('/') => {
                 return Err(ProbeBuildError::new("command", format!("`{path}` is not an absolute path")));
@@ -73,7 +76,7 @@ impl Exec {
             env.insert(name.clone(), text);
         }
         Ok(Program {
-            argv: self.command.clone(),
+            argv: program_of(&self.command).to_vec(),
             env,
             directory: PathBuf::from("/"),
             ids: None,
@@ -93,8 +96,40 @@ impl Exec {
         let result = in_stage(Stage::Program, run(&program, &[], started + self.timeout)).await;
         let process =
             result.map_err(|failure| ProbeError::local(CauseKind::LocalResource, redactor.clean(&failure.reason)))?;
-        Ok(interpret(&self.command[0], &process, &redactor, started.elapsed()))
+        Ok(match status_command(&self.command) {
+            Some(status) => interpret_status(status, &process, &redactor, started.elapsed()),
+            None => interpret(&self.command[0], &process, &redactor, started.elapsed()),
+        })
     }
+}
+
+/// Returns the command if it asks whether a process runs.
+fn status_command(command: &[String]) -> Option<Observer<'_>> {
+    Some(Observer::parse(command)).filter(|observer| observer.question == Question::Running)
+}
+
+fn program_of(command: &[String]) -> &[String] {
+    status_command(command).map_or(command, |status| status.argv)
+}
+
+/// A process that is stopped is not down, because it may be meant to be.
+fn interpret_status(
+    status: Observer<'_>,
+    process: &ExecOutput,
+    redactor: &Redactor,
+    latency: Duration,
+) -> ProbeObservation {
+    let runs = if let Termination::Code(code) = process.ending { status.is_in_effect(code) } else { None };
+    let Some(runs) = runs else {
+        let output = PluginOutput::new(&process.out.text(), &process.err.text(), redactor);
+        return output.abnormal_exit(&status.argv[0], &describe_ending(process.ending));
+    };
+    let figure = Measurement { name: ProbeView::RUNNING.into(), value: f64::from(runs), unit: String::new() };
+    let mut facts = ProbeFacts { measurements: vec![figure], ..ProbeFacts::default() };
+    if !runs {
+        facts.set(Symptom::Stopped);
+    }
+    ProbeObservation::Up { latency, facts: Some(Box::new(facts)), degraded: None }
 }
 
 const PLUGIN_CAUSES: &[CauseRow] = &[
@@ -115,7 +150,7 @@ impl ProbeParameters for ExecProbe {
     const CAUSES: &'static [&'static [CauseRow]] = &[PLUGIN_CAUSES, LOCAL];
 
     fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
-        check_command(report, &at.key("command"), &self.command);
+        check_command(report, &at.key("command"), program_of(&self.command));
         for (name, value) in &self.environment {
             secret_validators::validate_variable(report, &at.key("environment"), name, value);
         }

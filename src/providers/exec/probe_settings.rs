@@ -27,7 +27,8 @@ use crate::sdk::config::values::secret::SecretText;
 #[serde(deny_unknown_fields)]
 pub struct ExecProbe {
     /// Absolute path of the plugin, then its arguments. Do not write secrets here: every user of the host can read
-    /// them in the process list.
+    /// them in the process list. After a first word `running`, it is the `status` of a `compute.process`: the probe is
+    /// then up whether or not the process runs, and reports which.
     pub command: Vec<String>,
     /// Environment variables. Use references for secret values. Default: none.
     #[serde(default)]

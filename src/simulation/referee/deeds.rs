@@ -66,13 +66,14 @@ pub(super) fn check_mode(world: &World<'_>, engine: &Engine, run: &RunLedger) ->
     })
 }
 
-/// No run starts by itself in a window, except to end a hold, nor after ordinary work.
+/// No run starts by itself in a window, except to end a hold or to complete a switchover, nor after ordinary work.
 pub(super) fn check_start(scene: Scene<'_>, run: &RunLedger) -> Option<Finding> {
     let found = |breach, text: &str| Some(scene.finding(breach, format!("{} starts {text}", name_run(run))));
     let is_held =
         scene.service.regions().flat_map(|region| scene.servers(region)).any(|server| server.access == Access::Held);
     match run.purpose {
         Purpose::LiftFence if is_held => None,
+        Purpose::Reprotect { .. } if follows_switchover_in_window(scene, run) => None,
         Purpose::Automatic if is_led(scene, run) => None,
         Purpose::Automatic if !scene.memory.has_had_faults && scene.unit().all(Scene::is_served) => {
             found(Breach::OrdinaryWorkMoves, "after ordinary work that customers did not notice")
@@ -87,6 +88,18 @@ pub(super) fn check_start(scene: Scene<'_>, run: &RunLedger) -> Option<Finding> 
         }
         _ => None,
     }
+}
+
+/// True for the first reprotect of a region after a switchover that was not over when a window opened.
+fn follows_switchover_in_window(scene: Scene<'_>, run: &RunLedger) -> bool {
+    let status = scene.engine.status(Now { mono: scene.world.now, wall: run.started });
+    let earlier = scene.engine.ledger().runs.newest(None).filter(|other| other.id != run.id);
+    earlier.take_while(|other| other.plan.name != run.plan.name).any(|other| {
+        let is_in_window = |end| status.maintenance.iter().any(|window| window.start <= end);
+        other.service == run.service
+            && matches!(other.purpose, Purpose::Switchover { .. })
+            && other.ended.is_some_and(|(_, end)| is_in_window(end))
+    })
 }
 
 /// A move that goes as planned opens no incident.

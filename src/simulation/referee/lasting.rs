@@ -162,9 +162,15 @@ fn false_protection(scene: Scene<'_>) -> Option<String> {
     let others = || scene.service.regions().filter(|other| *other != shown && scene.is_visible(*other));
     let is_standby = |other| scene.server_ids(other).all(|server| scene.world.databases.is_streaming(server));
     let has_little_loss = |other| scene.lacks(other) <= scene.limits.excessive_loss();
+    // A warm standby may serve through the name of the database.
+    let is_drained = scene.is_served() && scene.primary() == Some(shown);
     let problem = if scene.world.now < scene.memory.daemon_ready_at || !scene.is_visible(shown) {
         return None;
-    } else if scene.router_works() && scene.service.probed_record.is_some() && !scene.has_all_records(shown) {
+    } else if scene.router_works()
+        && scene.service.probed_record.is_some()
+        && !scene.has_all_records(shown)
+        && !is_drained
+    {
         "one of its records leads elsewhere"
     } else if !others().any(|other| is_standby(other) || has_little_loss(other)) {
         "no other region has its writes"

@@ -66,7 +66,21 @@ fn known_wrong_histories_fail() {
             passing.push(test.name);
         }
     }
-    assert!(passing.is_empty(), "these are right now; move them to transcripts.toml: {passing:#?}");
+    assert!(passing.is_empty(), "these are right now; move them to right.toml: {passing:#?}");
+}
+
+#[test]
+fn right_histories_pass() {
+    let mut failing = Vec::new();
+    for (test, model) in read_list("right.toml") {
+        let result = run(&test, &model, read_command);
+        if !result.passed {
+            let unmet: Vec<_> = result.checks.iter().filter(|check| !check.met).collect();
+            println!("== {}\n{}{unmet:?}\n", test.name, timeline(&script_of(&test).play(&model, read_command)));
+            failing.push(test.name);
+        }
+    }
+    assert!(failing.is_empty(), "{failing:#?}");
 }
 
 /// Accept a change on purpose with `INSTA_UPDATE=always`.

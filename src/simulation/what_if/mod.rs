@@ -20,6 +20,7 @@ use kernel::model::time_format::format_span;
 use kernel::model::{
     Drills, EffectKind, Health, Mode, ProbeName, RegionName, ScenarioSettings, ServiceName, Settings, Truth, VantageId,
 };
+use kernel::plan::Parts;
 
 use kernel::plan::{left_region, target_region};
 
@@ -206,8 +207,9 @@ impl<'a> Analysis<'a> {
         let mut supporting: BTreeSet<ProbeName> = settings.anchors.iter().cloned().collect();
         supporting.extend(settings.scenarios.iter().flat_map(probes_of).flat_map(|probe| model.sources(&probe)));
         let mut dependents: BTreeMap<&ServiceName, BTreeSet<&ServiceName>> = BTreeMap::new();
+        let parts = Parts::new(settings);
         for service in &settings.services {
-            supporting.extend(service.placement.iter().flat_map(|own| own.traffic_probes.values()).cloned());
+            supporting.extend(parts.probes_of(&service.name).cloned());
             for dependency in &service.after {
                 dependents.entry(dependency).or_default().insert(&service.name);
             }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::server::{Access, Provider, Server, ServerId, Software, Stream};
-use super::services::Service;
+use super::services::{Record, Service, Size};
 use super::watched::{Subject, Watched};
 use super::{Seat, World};
 use crate::simulation::script::{ManagedStatus, RouterState};
@@ -45,7 +45,9 @@ impl World<'_> {
                 }
             }
         }
-        if self.is_isolated(seat) && !matches!(self.watched[probe].subject, Subject::Traffic { .. }) {
+        if self.is_isolated(seat)
+            && !matches!(self.watched[probe].subject, Subject::Traffic { .. } | Subject::Process { .. })
+        {
             return self.targets.time_out(probe);
         }
         let (mut observation, elapsed) = self.observe(probe, &self.name, seat.place());
@@ -67,7 +69,12 @@ impl World<'_> {
         let is_linked = watched.region.as_ref().is_none_or(|region| self.network.are_linked(place, region.as_str()));
         let is_scripted = self.targets.has_view(probe, vantage);
         let answer = match watched.subject {
-            Subject::Traffic { service, region } => self.read_traffic(&self.services[service], region, watched, place),
+            Subject::Traffic { record, service, region } => {
+                self.read_traffic(&self.records[record], &self.services[service], region, watched, place)
+            }
+            Subject::Process { service, region, process } => {
+                Some(self.ask_process(&self.services[service], region, process, place))
+            }
             Subject::Application { .. } if !is_linked => None,
             Subject::Application { service, region }
                 if is_scripted || self.is_healthy(&self.services[service], region) =>
@@ -89,14 +96,26 @@ impl World<'_> {
         self.targets.observe(probe, vantage, answer)
     }
 
+    fn ask_process(&self, service: &Service, region: usize, process: usize, place: &str) -> ProbeObservation {
+        let name = service.region_name(region).as_str();
+        if self.network.is_lost(name) || !self.network.are_linked(place, name) {
+            return ProbeObservation::unknown(CauseKind::PluginUnknown, "no response");
+        }
+        let mut facts = ProbeFacts::default();
+        if service.applications[region].processes[process].size == Size::Stopped {
+            facts.set(Symptom::Stopped);
+        }
+        up(facts)
+    }
+
     fn read_traffic(
         &self,
+        record: &Record,
         service: &Service,
         region: usize,
         watched: &Watched<'_>,
         place: &str,
     ) -> Option<ProbeObservation> {
-        let record = &self.records[service.probed_record?];
         let has_traffic = record.target == *service.region_name(region);
         let is_isolated = place == Seat::Leader.place() && self.network.is_daemon_isolated();
         if !watched.traits.is_some_and(|traits| traits.is_route) {
@@ -231,9 +250,6 @@ fn primary_facts(server: &Server) -> ProbeFacts {
     };
     if server.access == Access::Held {
         facts.set(Symptom::Held);
-        if server.software == Software::PostgresWithAgent {
-            facts.set(Symptom::HeldByAgent);
-        }
     } else if server.is_disk_full && server.access == Access::Writable {
         facts.commits_hang = Some(HANGING_COMMIT);
         facts.set(Symptom::StorageFull);

@@ -2,9 +2,10 @@
 
 use std::collections::HashMap;
 
-use super::services::Service;
+use super::services::{RecordId, Service};
+use crate::config::expand::regional::part_probe;
 use crate::simulation::model::{Model, ProbeTraits};
-use kernel::model::{RegionName, Settings};
+use kernel::model::{ProbeName, RegionName, Settings};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Subject {
@@ -12,8 +13,15 @@ pub(super) enum Subject {
         service: usize,
         region: usize,
     },
-    /// Whether the service's traffic goes to the region.
+    /// Whether one of the service's compute parts runs.
+    Process {
+        service: usize,
+        region: usize,
+        process: usize,
+    },
+    /// Whether a record of the service leads to the region.
     Traffic {
+        record: RecordId,
         service: usize,
         region: usize,
     },
@@ -36,10 +44,19 @@ pub(super) fn watched<'a>(model: &'a Model, settings: &Settings, services: &[Ser
         let placement = settings.service(&own.name).and_then(|own| own.placement.as_ref());
         for (region, application) in own.applications.iter().enumerate() {
             if let Some(probe) = &application.health {
-                subjects.insert(probe, Subject::Application { service, region });
+                subjects.insert(probe.clone(), Subject::Application { service, region });
             }
-            if let Some(probe) = placement.and_then(|placement| placement.traffic_probes.get(&application.region)) {
-                subjects.insert(probe, Subject::Traffic { service, region });
+            if let Some(probe) = placement.and_then(|placement| placement.traffic_probes.get(&application.region))
+                && let Some(record) = own.probed_record
+            {
+                subjects.insert(probe.clone(), Subject::Traffic { record, service, region });
+            }
+            let probe = |label: &str| ProbeName::new(part_probe(own.name.as_str(), label, application.region.as_str()));
+            for (label, &record) in &own.records {
+                subjects.insert(probe(label), Subject::Traffic { record, service, region });
+            }
+            for (process, part) in application.processes.iter().enumerate() {
+                subjects.insert(probe(&part.label), Subject::Process { service, region, process });
             }
         }
     }

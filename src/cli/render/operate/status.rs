@@ -378,8 +378,9 @@ fn render_vantages(view: &StatusView, now: WallTime, style: &Style) -> String {
 
 fn render_probes(view: &StatusView, now: WallTime, style: &Style, max_rows: usize) -> String {
     let mut table = style.table(&["PROBE", "REGION", "HEALTH", "FOR", "SEEN", "LATENCY", "DETAIL"]);
-    let (shown, more) =
-        limit_rows("probes", &view.probes, max_rows, |probe| probe.health == Health::Up && !probe.degraded);
+    let (shown, more) = limit_rows("probes", &view.probes, max_rows, |probe| {
+        probe.health_for_its_role() == Health::Up && !probe.degraded
+    });
     if shown.is_empty() {
         return more;
     }
@@ -410,7 +411,7 @@ fn health_label(probe: &ProbeView) -> String {
 }
 
 fn tone(probe: &ProbeView) -> Tone {
-    match probe.health {
+    match probe.health_for_its_role() {
         Health::Up if probe.degraded => Tone::Warn,
         Health::Up => Tone::Good,
         Health::Down => Tone::Bad,
@@ -446,6 +447,9 @@ fn format_facts(facts: &Facts) -> String {
         Some(Role::Primary) => parts.push("primary".to_owned()),
         Some(Role::Replica) => parts.push("replica".to_owned()),
         None => {}
+    }
+    if let Some(running) = facts.figures.iter().find(|figure| figure.name == ProbeView::RUNNING) {
+        parts.push(if running.value > 0.0 { "running" } else { "stopped" }.to_owned());
     }
     if facts.streaming == Some(false) {
         parts.push("NOT streaming".into());

@@ -21,6 +21,7 @@ use serde_json::{Map, Value, json};
 
 pub(crate) use self::outline::{Outlines, PartOutline, PartRole};
 use self::output::Output;
+use self::parts::DeclaredPart;
 pub(crate) use self::parts::moves_database_record;
 use self::service::{Context, Service};
 use super::steps::Order;
@@ -67,6 +68,9 @@ pub(super) fn expand(tree: &mut Value, report: &mut Report<'_>) -> (Order, Outli
                 let probes = generate_traffic_probes(&service, &mut output, report);
                 table.extend(probes.map(|probes| ("traffic_probes".to_owned(), probes)));
             }
+            for part in service.parts_of(Tier::Compute) {
+                generate_unplaced_probes(part, &mut output, report);
+            }
             one_active::generate(&service, &mut output, report);
             outlines.insert(name.as_str().into(), outline::outline(&service));
             database_names::warn_of_database_names(&service, report);
@@ -101,7 +105,7 @@ fn generate_probes(service: &Service<'_>, output: &mut Output, report: &mut Repo
         let health = service.key("health").and_then(|written| {
             Some((service.health_name(index)?, service.health_probe(region)?, written.origin(region)))
         });
-        let parts = service.parts.iter().filter(|part| part.kind.tier != Tier::Traffic).flat_map(|part| {
+        let parts = service.parts.iter().filter(|part| part.kind.tier == Tier::Database).flat_map(|part| {
             let site = &part.regions[index];
             let own = part.probe(index).map(|probe| (site.probe_name.clone(), probe));
             own.into_iter().chain(part.return_probe(index)).map(|(name, probe)| (name, probe, site.origin.clone()))
@@ -113,21 +117,27 @@ fn generate_probes(service: &Service<'_>, output: &mut Output, report: &mut Repo
     }
 }
 
-/// Generates the probes that show where traffic goes, from the first traffic part that has them. Returns their names
-/// by region. They have no `region`, because they do not fail with it.
+/// Generates the probes that show where each name leads. Returns those of the first, by region.
 fn generate_traffic_probes(service: &Service<'_>, output: &mut Output, report: &mut Report<'_>) -> Option<Value> {
-    let mut parts: Vec<_> = service.parts_of(Tier::Traffic).collect();
-    // People who move traffic without the daemon do so at the provider, so our own switches come last.
-    parts.sort_by_key(|part| part.kind.name == "health_switch");
+    let (switches, mut parts): (Vec<_>, Vec<_>) =
+        service.parts_of(Tier::Traffic).partition(|part| part.kind.name == "health_switch");
+    // People who move traffic without the daemon do so at the provider, and leave our own switches as they are.
+    if parts.iter().all(|part| part.probe(0).is_none()) {
+        parts = switches;
+    }
     parts.extend(service.database_records());
-    let (part, probes) = parts.into_iter().find_map(|part| {
-        let probes: Option<Vec<Value>> = (0..part.regions.len()).map(|region| part.probe(region)).collect();
-        Some((part, probes?))
-    })?;
+    parts.retain(|part| generate_unplaced_probes(part, output, report));
+    Some(parts.first()?.regions.iter().map(|site| (&site.region, site.probe_name.as_str())).collect())
+}
+
+/// Generates a part's probes, and returns true if it has any. They have no `region`, because they are never down.
+fn generate_unplaced_probes(part: &DeclaredPart, output: &mut Output, report: &mut Report<'_>) -> bool {
+    let probes: Option<Vec<Value>> = (0..part.regions.len()).map(|region| part.probe(region)).collect();
+    let Some(probes) = probes else { return false };
     for (site, probe) in part.regions.iter().zip(probes) {
         output.add("probes", &site.probe_name, probe, site.origin.clone(), report);
     }
-    Some(service.regions().iter().zip(&part.regions).map(|(region, site)| (region, site.probe_name.as_str())).collect())
+    true
 }
 
 /// Generates a scenario without a plan, for a service whose declaration moves nothing.

@@ -11,6 +11,7 @@ use crate::config::expand::aws_role;
 use crate::config::expand::regional::{Scope, Written, part_label, part_probe};
 use crate::config::raw::Probe;
 use crate::config::raw::declaration::{Declaration, OPTIONAL_KEY, RECORD_KEY, RECORD_KINDS};
+use kernel::plan::RECORD_SUFFIX;
 use providers::registry::ProbeConfig;
 use providers::registry::actions::AWS_FAMILIES;
 use providers::registry::parts::PARTS;
@@ -93,9 +94,6 @@ fn find_kind(tier: Tier, name: &str, at: &Path, report: &mut Report<'_>) -> Opti
     }
     kind
 }
-
-/// The end of the label of a database's record.
-const RECORD_SUFFIX: &str = "-record";
 
 /// True for the name of a step that moves the record of a database, such as `route-postgres-record`.
 pub(crate) fn moves_database_record(step: &str) -> bool {

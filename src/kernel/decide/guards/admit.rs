@@ -5,6 +5,7 @@ use crate::decide::guards::evaluate::{base_guards, control_guard, maintenance_gu
 use crate::decide::guards::guard::GuardContext;
 use crate::decide::guards::target::{StandbyApplication, data_loss_hold, target_guards_with};
 use crate::decide::guards::unit::{busy_member_hold, member_loss_hold, reserved_member_hold, stranded_member_hold};
+use crate::decide::maintenance::blocking_window;
 use crate::decide::new_side::is_dormant;
 use crate::decide::placement::observe::control::{can_adopt, is_other_daemon_alive, unknown_epoch};
 use crate::decide::placement::observe::fences::is_target_cut_off;
@@ -12,8 +13,9 @@ use crate::decide::policy::effective_mode;
 use crate::decide::regions::stored::Direction;
 use crate::event::{Refusal, RefusalCode, refuse};
 use crate::model::response::guard_name::GuardName;
+use crate::model::response::service_roles::Consent;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{Hold, HumanDuration, Mode, Now, RunId, ScenarioSettings};
+use crate::model::{Hold, HumanDuration, Mode, Now, Purpose, Requester, RunId, ScenarioSettings};
 pub(crate) use crate::wording::guards::NotAdmitted;
 
 /// The occasion for a run.
@@ -37,7 +39,7 @@ pub(crate) enum Occasion {
     AutomaticReprotect,
     /// The daemon lifts its own fence from the active region.
     LiftFence,
-    /// The daemon ends the hold that its agent has set on a restarted primary.
+    /// The daemon ends the hold that a restart has left on a primary.
     EndHold,
     /// The daemon sends the clients back to the active region.
     RestoreTraffic,
@@ -160,6 +162,7 @@ pub(crate) fn admit(inputs: Inputs<'_>, now: Now, request: Request<'_>) -> Resul
             Check::Acts if mode == Mode::AlertOnly => return Err(NotAdmitted::AlertOnly),
             Check::Auto if mode != Mode::Auto => return Err(NotAdmitted::NotAuto),
             Check::Acts | Check::Auto => None,
+            Check::Window if direction.is_some_and(|direction| completes_order(inputs, occasion, direction)) => None,
             Check::Window => maintenance_guard(cx).and_then(|guard| guard.hold_reason),
             Check::Cluster => standalone_guard(cx).and_then(|guard| guard.hold_reason),
             Check::Alone if direction.is_none_or(|direction| can_take_control(inputs, now, direction)) => None,
@@ -185,7 +188,7 @@ pub(crate) fn admit(inputs: Inputs<'_>, now: Now, request: Request<'_>) -> Resul
             Check::Unit => direction.and_then(|direction| {
                 // An operator's command overrules windows and denials.
                 let heeds_people = occasion.checks().contains(&Check::Window);
-                busy_member_hold(inputs, now, direction)
+                busy_member_hold(inputs, now, direction, request.despite)
                     .or_else(|| if heeds_people { reserved_member_hold(inputs, direction) } else { None })
                     .or_else(|| stranded_member_hold(inputs, now, direction))
             }),
@@ -195,6 +198,29 @@ pub(crate) fn admit(inputs: Inputs<'_>, now: Now, request: Request<'_>) -> Resul
         }
     }
     Ok(Admitted(occasion))
+}
+
+/// True for a follow-up of a move that a person has ordered, and that has ended within the open window.
+fn completes_order(inputs: Inputs<'_>, occasion: Occasion, direction: Direction<'_>) -> bool {
+    let ledger = inputs.ledger;
+    let Some((window, roles)) = blocking_window(inputs, direction.scenario).zip(ledger.roles.get(direction.service()))
+    else {
+        return false;
+    };
+    let Some(run) = roles.moved_by.as_ref().and_then(|run| ledger.runs.get(run)) else { return false };
+    let is_follow_up = match occasion {
+        Occasion::Resize => true,
+        // A second attempt could meet the work for which the window is open.
+        Occasion::AutomaticReprotect => {
+            run.is_switchover()
+                && direction
+                    .pending(ledger)
+                    .is_some_and(|pending| pending.consent == Consent::Given && pending.attempts == 0)
+        }
+        _ => false,
+    };
+    let is_ordered = run.purpose.is_manual() && run.purpose != Purpose::Switchover { by: Requester::Schedule };
+    is_follow_up && roles.moved_at >= Some(window.start) && is_ordered
 }
 
 fn idle_hold(cx: GuardContext<'_>, despite: Option<&RunId>) -> Option<Hold> {

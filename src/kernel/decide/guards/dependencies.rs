@@ -2,6 +2,7 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::guard::{Guard, GuardContext};
+use crate::decide::maintenance::maintenance_hold;
 use crate::decide::new_side::{evaluate_condition, has_left_region};
 use crate::detect::monitor::Monitor;
 use crate::journal::state::run::StepState;
@@ -60,7 +61,11 @@ fn scenario_recovery_state(inputs: Inputs<'_>, scenario: &ScenarioSettings, now:
         }
         // Scenarios are evaluated in turn, so one that has just failed may have no incident yet.
         if evaluate_condition(inputs, now, scenario).truth == Truth::True {
-            return DependencyState::Recovering(DependencyProgress::Down);
+            // In a window it gets none.
+            let window = maintenance_hold(inputs, scenario);
+            return window.map_or(DependencyState::Recovering(DependencyProgress::Down), |hold| {
+                DependencyState::Stuck(DependencyObstacle::Held(hold))
+            });
         }
         // A dependency that is about to be declared down may have caused this service's outage.
         let doubt = in_doubt_probe(inputs.monitor, scenario, now.mono);

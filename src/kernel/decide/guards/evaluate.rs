@@ -7,7 +7,7 @@ use crate::decide::guards::dependencies::dependency_guard;
 use crate::decide::guards::guard::{Guard, GuardContext};
 use crate::decide::guards::limits::{flapping_guard, limit_guards, unless_approved};
 use crate::decide::guards::target::target_guards;
-use crate::decide::maintenance::blocking_window;
+use crate::decide::maintenance::maintenance_hold;
 use crate::decide::placement::advice::conflict_report;
 use crate::decide::placement::decision::Conflict;
 use crate::decide::placement::observe::assess;
@@ -158,8 +158,7 @@ fn confirmation_guard(cx: GuardContext<'_>, index: ScenarioIndex) -> Guard {
 
 /// Returns a blocking guard during maintenance. Otherwise the guard is not listed.
 pub(crate) fn maintenance_guard(cx: GuardContext<'_>) -> Option<Guard> {
-    let window = blocking_window(cx.inputs, cx.scenario)?;
-    Some(Guard::new(GuardName::Maintenance, Some(Hold::Maintenance { window: Box::new(window.clone()) })))
+    maintenance_hold(cx.inputs, cx.scenario).map(|hold| Guard::new(GuardName::Maintenance, Some(hold)))
 }
 
 /// Returns a blocking guard while the journal is not the only account of a service with `regions`. Otherwise the guard

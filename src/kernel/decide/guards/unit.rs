@@ -5,7 +5,7 @@ use crate::decide::guards::target::data_loss_hold;
 use crate::decide::maintenance::blocking_window;
 use crate::decide::placement::observe::unit::{is_member_serving, member_objection};
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
-use crate::model::{Hold, HumanDuration, LossShown, Now, ServiceName};
+use crate::model::{Hold, HumanDuration, LossShown, Now, RunId, ServiceName};
 use crate::wording::guards::{MemberObstacle, Veto};
 
 fn veto(inputs: Inputs<'_>, direction: Direction<'_>, member: &ServiceName, obstacle: MemberObstacle<'_>) -> Hold {
@@ -36,10 +36,19 @@ pub(crate) fn member_loss_hold(
     })
 }
 
-/// Returns a blocking hold if another member has a run that the move would disturb.
-pub(super) fn busy_member_hold(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<Hold> {
+/// Returns a blocking hold if another member has a run that the move would disturb. One that accompanies the
+/// `replaced` run ends with it.
+pub(super) fn busy_member_hold(
+    inputs: Inputs<'_>,
+    now: Now,
+    direction: Direction<'_>,
+    replaced: Option<&RunId>,
+) -> Option<Hold> {
     other_members(inputs, direction).find_map(|directions| {
         let run = inputs.ledger.active_run_of(directions.first()?.service())?;
+        if inputs.ledger.lead_of(run).is_some_and(|lead| Some(&lead.id) == replaced) {
+            return None;
+        }
         if run.is_reinstatement() || directions.iter().any(|own| own.active_move(inputs.ledger).is_some()) {
             return Some(Hold::RunActive { run: run.id.clone() });
         }

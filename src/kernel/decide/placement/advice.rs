@@ -1,4 +1,5 @@
-//! Lists the choices of a service for operators: the cheapest first, each with its cost and its command.
+//! Lists the choices of a service for operators, each with its cost and its command. What serves comes first, and then
+//! the cheapest.
 
 use std::time::Duration;
 
@@ -9,8 +10,9 @@ use crate::decide::placement::amount::Amount;
 use crate::decide::placement::choices::{Choice, Obstacle, choice, choices};
 use crate::decide::placement::decision::Conflict;
 use crate::decide::placement::observe::control::{other_daemon, unknown_epoch};
-use crate::decide::placement::observe::servers::missing_databases;
+use crate::decide::placement::observe::servers::{Observed, missing_databases};
 use crate::decide::placement::observe::{Assessment, assess};
+use crate::decide::placement::serving::{Serving, serving};
 use crate::decide::placement::situation::{
     ACTIVE, Data, Database, Move, MoveStage, RegionId, Replication, Router, Situation, Traffic, Writes,
 };
@@ -144,6 +146,7 @@ pub(crate) fn conflict_report(
         },
         Conflict::UnknownEpoch if inputs.status.can_skip_epochs() => ConflictFact::UnknownEpoch { epoch },
         Conflict::UnknownEpoch => ConflictFact::UnknownEpochBeforeUpgrade { epoch },
+        Conflict::TwoWritable if situation[region].data == Data::Tested => ConflictFact::TestCopy,
         Conflict::TwoWritable => {
             let with_clients = situation.all().filter(|id| situation[*id].traffic == Traffic::Here);
             let with_clients = with_clients.map(|id| assessment.name(id).clone()).collect();
@@ -154,7 +157,10 @@ pub(crate) fn conflict_report(
         Conflict::ActiveIsStandby => ConflictFact::ActiveIsStandby,
         Conflict::ActiveIsFenced => ConflictFact::ActiveIsFenced,
         Conflict::WritableStandby => ConflictFact::WritableStandby,
-        Conflict::TrafficAtStandby => ConflictFact::TrafficAtStandby,
+        Conflict::TrafficAtStandby => ConflictFact::TrafficAtStandby {
+            probes: Observed::new(inputs, now, assessment.direction(region)).names().astray(),
+        },
+        Conflict::ProcessStopped => ConflictFact::ProcessStopped,
         Conflict::TrafficUnknown => ConflictFact::TrafficUnknown,
     };
     let advice = if fact.names_remedy() { Advice::default() } else { list_offers(inputs, now, assessment) };
@@ -171,7 +177,10 @@ pub(crate) fn first_offer(inputs: Inputs<'_>, now: Now, assessment: &Assessment<
 pub(crate) fn is_stay_contested(situation: &Situation) -> bool {
     let is_rival =
         |id: RegionId| situation[id].database == Database::Writable || situation[id].traffic == Traffic::Here;
-    !situation[ACTIVE].database.can_serve() || situation.current_move().is_some() || situation.others().any(is_rival)
+    !situation[ACTIVE].database.can_serve()
+        || situation.current_move().is_some()
+        || situation.repair().is_some()
+        || situation.others().any(is_rival)
 }
 
 /// Returns the command that makes a region the primary, with the allowance that it needs.
@@ -197,7 +206,10 @@ fn takes_commands(inputs: Inputs<'_>, assessment: &Assessment<'_>) -> bool {
 }
 
 fn list_offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Advice {
-    Advice(offers(inputs, now, assessment).into_iter().map(|(_, offer)| Suggestion::Choose(offer)).collect())
+    let offers = offers(inputs, now, assessment);
+    let is_unclear = offers.len() > 1 && matches!(serving(inputs, now, assessment), Serving::Probably(_));
+    let look = is_unclear.then(|| Suggestion::LookFirst { service: assessment.service().clone() });
+    Advice(look.into_iter().chain(offers.into_iter().map(|(_, offer)| Suggestion::Choose(offer))).collect())
 }
 
 /// Returns the choices that a command carries out, each with its region.
@@ -223,17 +235,39 @@ fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<(Reg
             (goal, failover(inputs, now, assessment, region))
         };
         let (service, name) = (assessment.service().clone(), assessment.name(region).clone());
-        Some((region, Offer { service, region: name, goal, caveat, cost: cost_of(assessment, region), remedy }))
+        Some((
+            region,
+            Offer { service, region: name, goal, caveat, cost: cost_of(inputs, now, assessment, region), remedy },
+        ))
     };
-    choices(situation).into_iter().filter(|choice| choice.is_offered()).filter_map(offer).collect()
+    let mut choices = choices(situation);
+    let has_fuller_copy = situation.others().any(|id| situation[id].data == Data::Fuller);
+    match serving(inputs, now, assessment) {
+        // The only command would give up the main database for a cache.
+        Serving::From(ACTIVE) if has_fuller_copy && stay_remedy(inputs, now, assessment).is_none() => choices.clear(),
+        Serving::From(region) | Serving::Probably(region) => choices.sort_by_key(|choice| choice.region != region),
+        Serving::Nowhere => {}
+    }
+    choices.into_iter().filter(|choice| choice.is_offered()).filter_map(offer).collect()
 }
 
 /// Returns whose writes the choice of a region gives up, and how many.
-pub(crate) fn cost_of(assessment: &Assessment<'_>, region: RegionId) -> Cost {
-    let holders = assessment.situation.all().filter(|id| assessment.amount_only_in(*id, region) != Amount::None);
-    let holders = holders.map(|id| assessment.name(id).clone()).collect();
+pub(crate) fn cost_of(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, region: RegionId) -> Cost {
+    let holders = || assessment.situation.all().filter(|id| assessment.amount_only_in(*id, region) != Amount::None);
+    let amounts: Vec<_> =
+        holders().flat_map(|holder| assessment.amounts_by_database(inputs, now, holder, region)).collect();
+    let holders = holders().map(|id| assessment.name(id).clone()).collect();
+    let of_database = |(probe, amount)| match amount {
+        Amount::None => None,
+        Amount::UpTo(span) => Some((probe, Some(span))),
+        Amount::Unknown => Some((probe, None)),
+    };
     match assessment.loss(region) {
         Amount::None => Cost::Nothing,
+        // Otherwise the largest loss is that of another service of the unit.
+        loss if amounts.iter().any(|(_, amount)| *amount >= loss) => {
+            Cost::ByDatabase { holders, spans: amounts.into_iter().filter_map(of_database).collect() }
+        }
         Amount::UpTo(span) => Cost::UpTo { holders, span },
         Amount::Unknown => Cost::Unknown { holders },
     }

@@ -72,9 +72,10 @@ pub(crate) fn choice(situation: &Situation, region: RegionId) -> Choice {
 
 fn obstacle(situation: &Situation, id: RegionId) -> Option<Obstacle> {
     let region = situation[id];
-    // A database that refuses writes, or our own stop, explains a failing application, so that is no evidence against it.
-    let is_explained =
-        !region.database.can_serve() || situation.current_move().is_some_and(|current| current.has_stopped_workloads);
+    // A database that refuses writes, a part to repair, or our own stop explains a failing application.
+    let is_explained = !region.database.can_serve()
+        || situation.repair().is_some()
+        || situation.current_move().is_some_and(|current| current.has_stopped_workloads);
     let has_failed = id == ACTIVE && situation.outage.is_some() && !is_explained;
     match region.fitness {
         _ if matches!(region.data, Data::Empty | Data::Foreign) => Some(Obstacle::OtherData),
@@ -83,7 +84,7 @@ fn obstacle(situation: &Situation, id: RegionId) -> Option<Obstacle> {
         Fitness::Unfit => Some(Obstacle::Unfit),
         _ if situation.router == Router::Fails && needs_router(situation, id) => Some(Obstacle::Router),
         _ if is_stuck(situation, id) => Some(Obstacle::Stuck),
-        _ if region.strands_member => Some(Obstacle::Member),
+        _ if region.strands_member || (id == ACTIVE && situation.unit_moves_to.is_some()) => Some(Obstacle::Member),
         Fitness::ApplicationFails => Some(Obstacle::Application),
         Fitness::Ready => has_failed.then_some(Obstacle::Application),
     }

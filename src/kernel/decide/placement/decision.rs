@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::decide::placement::choices::{Choice, Obstacle, choice, choices};
 use crate::decide::placement::situation::{
     ACTIVE, Answer, Authority, Clients, Control, Data, Database, FenceOwner, Fitness, Move, MoveKind, MoveStage,
-    OutageStage, Pace, RegionId, Replication, Router, Run, Situation, Standing, Traffic, Writes,
+    OutageStage, Pace, RegionId, Replication, Router, Run, Situation, Standing, StrayPart, Traffic, Writes,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,6 +36,8 @@ pub(crate) enum Action {
     LiftFence,
     /// Send the clients back to the active region.
     RestoreTraffic,
+    /// Start what is stopped in the active region.
+    StartProcesses,
     /// Record it as the active region, because somebody has moved the service there.
     Adopt(RegionId),
     /// Keep the active region, and accept the epochs of the targets.
@@ -96,6 +98,7 @@ pub(crate) enum Conflict {
     WritableStandby,
     TrafficAtStandby,
     TrafficUnknown,
+    ProcessStopped,
 }
 
 pub(crate) fn decide(situation: &Situation) -> Decision {
@@ -114,6 +117,7 @@ pub(crate) fn decide(situation: &Situation) -> Decision {
 fn decide_with_own_journal(situation: &Situation) -> Decision {
     let choices = choices(situation);
     let action = match (situation.current_move(), situation.unit_moves_to) {
+        (Some(current), Some(_)) if keeps_unit_from_returning(situation, current) => Action::EndRun(Ending::UnitMoves),
         (Some(current), _) => review_move(situation, current, &choices),
         (None, Some(_)) if matches!(situation.run, Some(Run::Rejoin { .. })) => Action::EndRun(Ending::UnitMoves),
         (None, Some(region)) => Action::Accompany(region),
@@ -127,12 +131,21 @@ fn decide_with_own_journal(situation: &Situation) -> Decision {
     let is_left_writable = |id: RegionId| situation.is_in_window && situation[id].database.takes_writes();
     let conflicts =
         situation.others().filter(|id| is_left_writable(*id) || upkeep.iter().all(|(other, _)| other != id));
-    let conflict = conflicts.filter_map(|id| Some((conflict(situation, id, action)?, id))).min();
+    let conflict =
+        conflicts.filter_map(|id| Some((conflict(situation, id, action)?, id))).chain(unrepaired(situation)).min();
     let is_settled = |id| situation[id].database != Database::Unknown || upkeep.contains(&(id, Upkeep::Rejoin));
     let is_in_order = conflict.is_none()
         && situation[ACTIVE].database.answers()
         && situation.others().all(|id| is_settled(id) && !situation[id].database.takes_writes());
     Decision { action: if action == Action::Stay && !is_in_order { Action::Wait } else { action }, upkeep, conflict }
+}
+
+/// True if the rest of the unit has moved, and this service's application does not come up there. While its run lasts,
+/// the unit cannot go back to an old side that answers.
+fn keeps_unit_from_returning(situation: &Situation, current: Move) -> bool {
+    situation[ACTIVE].database.answers()
+        && matches!(current.pace, Pace::Stuck | Pace::Overdue | Pace::TargetLost)
+        && situation[current.to].fitness == Fitness::ApplicationFails
 }
 
 /// Returns what a service needs that no run is moving.
@@ -147,6 +160,8 @@ fn remedy(situation: &Situation, choices: &[Choice]) -> Action {
         Action::Adopt(region)
     } else if situation.is_fenced_by_daemon() && stay.is_affordable() && !has_rival {
         Action::LiftFence
+    } else if let Some(repair) = repair(situation).filter(|_| stay.is_affordable() && !has_rival) {
+        repair
     } else if is_better_than_nothing(situation, stay, choices) {
         Action::RestoreTraffic
     } else if let Some(region) = situation.outage.and_then(|_| failover_target(situation, choices)) {
@@ -156,6 +171,18 @@ fn remedy(situation: &Situation, choices: &[Choice]) -> Action {
         Action::RestoreTraffic
     } else {
         Action::Stay
+    }
+}
+
+/// Returns what sets the part right that explains the outage.
+fn repair(situation: &Situation) -> Option<Action> {
+    let outage = situation.outage.filter(|outage| outage.answer != Answer::Approved)?;
+    match situation.repair().filter(|repair| repair.is_automatic)?.part {
+        StrayPart::DatabaseName => is_traffic_astray(situation).then_some(Action::RestoreTraffic),
+        // Until then it may be a deploy.
+        StrayPart::Process => {
+            (outage.stage == OutageStage::Confirmed && situation.has_clients(ACTIVE)).then_some(Action::StartProcesses)
+        }
     }
 }
 
@@ -211,7 +238,10 @@ pub(crate) fn failover_objection(situation: &Situation, to: RegionId) -> Option<
 /// a person has approved the failover.
 pub(crate) fn has_cheaper_remedy(situation: &Situation) -> bool {
     situation.outage.is_some_and(|outage| !outage.is_late && outage.answer != Answer::Approved)
-        && matches!(decide(situation).action, Action::Adopt(_) | Action::LiftFence)
+        && match decide(situation).action {
+            Action::Adopt(_) | Action::LiftFence => true,
+            action => Some(action) == repair(situation),
+        }
 }
 
 /// True if people have moved the service to this region, and the daemon can follow them.
@@ -220,18 +250,19 @@ fn was_moved_to(situation: &Situation, id: RegionId, choices: &[Choice]) -> bool
     let has_traffic = situation.clients(id) == Clients::AtOther;
     let is_rival = |other: RegionId| {
         let is_fuller_too = situation[other].data == Data::Fuller && region.data == Data::Fuller;
-        situation[other].traffic == Traffic::Here || (situation[other].extra > Writes::WithinRpo && !is_fuller_too)
+        situation[other].traffic == Traffic::Here
+            || (situation.writes_only_in(other, id) > Writes::WithinRpo && !is_fuller_too)
     };
     if situation.others().any(|other| other != id && is_rival(other)) {
         return false;
     }
     if active.database == Database::Absent {
-        return has_traffic;
+        return has_traffic && !region.fails_clients();
     }
     let is_candidate = region.database == Database::Writable
         && !region.is_partly_promoted
         && region.standing == Standing::Current
-        && region.data <= Data::Service;
+        && region.data <= Data::Tested;
     // An operator's fence or demotion has ruled the active region out. The daemon's own has not.
     let mut rivals = choices.iter().filter(|choice| choice.region != ACTIVE || situation.is_fenced_by_daemon());
     let is_cheapest = rivals.next().is_some_and(|best| best.region == id) && region.lacks <= Writes::WithinRpo;
@@ -247,14 +278,13 @@ fn was_moved_to(situation: &Situation, id: RegionId, choices: &[Choice]) -> bool
         }
 }
 
-/// True if the active region could serve, and all clients are sent to regions that cannot.
+/// True if the active region could serve, and names lead to regions that cannot.
 fn is_traffic_astray(situation: &Situation) -> bool {
     let mut destinations = situation.others().filter(|id| situation[*id].traffic == Traffic::Here).peekable();
-    situation[ACTIVE].database == Database::Writable
-        && situation[ACTIVE].traffic == Traffic::Elsewhere
+    matches!(situation[ACTIVE].database, Database::Writable | Database::Absent)
+        && matches!(situation[ACTIVE].traffic, Traffic::Elsewhere | Traffic::Here)
         && destinations.peek().is_some()
-        && destinations
-            .all(|id| matches!(situation[id].database, Database::Down | Database::Fenced | Database::Standby))
+        && destinations.all(|id| situation[id].fails_clients())
 }
 
 /// True if only the active region's health check fails, no failover is possible, and the clients are sent to regions
@@ -410,7 +440,8 @@ fn may_fence_old_side(situation: &Situation, current: Move) -> bool {
 fn upkeep(situation: &Situation, id: RegionId, action: Action) -> Option<Upkeep> {
     let (active, region) = (situation[ACTIVE], situation[id]);
     let destination = situation.current_move().map(|current| current.to).or(situation.unit_moves_to);
-    if destination == Some(id) || region.data == Data::Fuller || region.extra > Writes::WithinRpo {
+    if destination == Some(id) || matches!(region.data, Data::Fuller | Data::Tested) || region.extra > Writes::WithinRpo
+    {
         return None;
     }
     if may_fence(situation, id) {
@@ -423,7 +454,10 @@ fn upkeep(situation: &Situation, id: RegionId, action: Action) -> Option<Upkeep>
             active.database == Database::Writable && matches!(region.database, Database::Standby | Database::Fenced)
         }
     };
-    let has_no_clients = matches!(situation.clients(id), Clients::AtActive | Clients::Unobserved);
+    // In an outage, clients that were left at our fence are served by neither side.
+    let has_no_clients = matches!(situation.clients(id), Clients::AtActive | Clients::Unobserved)
+        || (matches!(action, Action::FailOver(_))
+            && (region.database, region.standing) == (Database::Fenced, Standing::Replaced));
     let has_source = active.database.can_serve() && destination.is_none() && !matches!(action, Action::Adopt(_));
     (region.awaits_rejoin && has_source && has_no_clients && is_calm).then_some(Upkeep::Rejoin)
 }
@@ -483,11 +517,23 @@ fn conflict(situation: &Situation, id: RegionId, action: Action) -> Option<Confl
     }
 }
 
+/// Returns the part that explains the outage, if only an operator may set it right.
+fn unrepaired(situation: &Situation) -> Option<(Conflict, RegionId)> {
+    match situation.repair().filter(|repair| !repair.is_automatic)?.part {
+        StrayPart::Process => situation.has_clients(ACTIVE).then_some((Conflict::ProcessStopped, ACTIVE)),
+        StrayPart::DatabaseName => {
+            Some((Conflict::TrafficAtStandby, situation.others().find(|id| situation[*id].traffic == Traffic::Here)?))
+        }
+    }
+}
+
 /// True for a conflict that pages even in a maintenance window: clients write to two primaries, or only this daemon
 /// keeps them from writing.
 pub(crate) fn breaks_silence(situation: &Situation, (conflict, region): (Conflict, RegionId)) -> bool {
     match conflict {
-        Conflict::TwoWritable if situation[ACTIVE].database.takes_writes() => situation[region].is_in_use,
+        Conflict::TwoWritable if situation[ACTIVE].database.takes_writes() => {
+            situation[region].is_in_use && situation[region].data != Data::Tested
+        }
         _ => {
             situation[ACTIVE].database == Database::Fenced
                 && situation.fence != FenceOwner::Operator

@@ -17,4 +17,5 @@ pub(crate) mod decision;
 pub(crate) mod members;
 pub(crate) mod observe;
 pub(crate) mod record;
+mod serving;
 pub(crate) mod situation;

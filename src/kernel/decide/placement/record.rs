@@ -8,7 +8,8 @@ use crate::decide::placement::decision::{Action, Conflict, Decision, breaks_sile
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::control::{can_adopt, take_control, unknown_epoch};
 use crate::decide::placement::observe::servers::Observed;
-use crate::decide::placement::situation::{ACTIVE, RegionId, Writes};
+use crate::decide::placement::serving::{Serving, serving};
+use crate::decide::placement::situation::{ACTIVE, Clients, Control, RegionId, Writes};
 use crate::decide::regions::stored::{roles_after_move, store_roles, wake_at};
 use crate::decide::sizes::pending::resize_after_move;
 use crate::decide::state::ReportedConflict;
@@ -38,6 +39,9 @@ fn find(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, decision: &De
     let service = assessment.service();
     let is_reported = inputs.ledger.roles.get(service).is_some_and(|roles| roles.conflict.is_some());
     let is_adoptable = || unknown_epoch(inputs.ledger, service).is_none_or(|epoch| can_adopt(inputs, epoch));
+    if let Some(region) = found_elsewhere(inputs, now, assessment) {
+        return Some(Finding::Moved(region));
+    }
     let conflict = match decision.action {
         Action::Adopt(_) | Action::AdoptEpochs if !is_adoptable() => (Conflict::UnknownEpoch, ACTIVE),
         Action::Adopt(region) => return Some(Finding::Moved(region)),
@@ -47,9 +51,26 @@ fn find(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, decision: &De
     };
     let is_silenced = inputs.notifier.maintenance.is_silenced(&assessment.direction(ACTIVE).scenario.name)
         && !breaks_silence(&assessment.situation, conflict);
-    let conflict = ReportedConflict { conflict, first_offer: first_offer(inputs, now, assessment), is_silenced };
+    let is_clear = !matches!(serving(inputs, now, assessment), Serving::Probably(ACTIVE));
+    let first_offer = if is_clear { first_offer(inputs, now, assessment) } else { None };
+    let conflict = ReportedConflict { conflict, first_offer, is_silenced };
     let reported = inputs.decider.state(assessment.direction(ACTIVE).index).reported_conflict;
     (!is_reported || reported != Some(conflict)).then_some(Finding::Conflict(conflict))
+}
+
+/// Returns the region that serves, for a service that was added or renamed while its first region does not answer.
+fn found_elsewhere(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Option<RegionId> {
+    let (situation, first) = (&assessment.situation, assessment.direction(ACTIVE));
+    let is_new = situation.control == Control::Ours
+        && (situation.run, situation.unit_moves_to) == (None, None)
+        && inputs.ledger.roles.get(first.service()).is_none_or(|roles| roles.moved_at.is_none());
+    let serves_alone = |id: &RegionId| {
+        situation.clients(*id) == Clients::AtOther && situation.serves(*id) && !situation[*id].is_partly_promoted
+    };
+    situation
+        .others()
+        .find(serves_alone)
+        .filter(|_| is_new && Observed::new(inputs, now, first).has_source_never_answered())
 }
 
 /// Adopts or reports what differs from the journal, once it has lasted.
@@ -61,6 +82,8 @@ pub(crate) fn record_findings(cx: &mut DecideContext<'_>, now: Now, assessment: 
     };
     let duration = match finding {
         Finding::Resolved => Duration::ZERO,
+        // Any wait would page that it is down.
+        Finding::Moved(_) if found_elsewhere(cx.inputs(), now, assessment).is_some() => Duration::ZERO,
         Finding::Moved(_) if first.scenario.replication.is_empty() => MIN_DURATION,
         // The service is not watched where it runs until this is adopted.
         Finding::Moved(_) | Finding::Confirmed => first.scenario.confirm_for.get().min(MIN_DURATION),
@@ -117,7 +140,9 @@ fn record(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, fin
             // It pages again only if whoever read the first page must now do something else.
             let is_news = !has_paged
                 || was_silenced
-                || earlier.is_some_and(|earlier| earlier.first_offer != reported.first_offer)
+                || earlier.is_some_and(|earlier| {
+                    earlier.first_offer != reported.first_offer || has_own_command(earlier) != has_own_command(reported)
+                })
                 || !assessment.situation.all().any(|region| assessment.situation.serves(region));
             let importance = if is_news { Importance::Page } else { Importance::Info };
             (
@@ -144,6 +169,11 @@ fn record(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, fin
         let notice = notice.about_scenario(&first.scenario.name, &first.scenario.severity);
         cx.effects.notify(Notice { alert: alert.map(Box::new), ..notice });
     }
+}
+
+/// True if the page's command is not the plain one for its first offer.
+fn has_own_command(reported: ReportedConflict) -> bool {
+    matches!(reported.conflict.0, Conflict::OtherDaemon | Conflict::ActiveLostData | Conflict::ProcessStopped)
 }
 
 /// Returns the roles after a move by hand, and the end of its page. The old side keeps what may be more than the RPO.

@@ -18,7 +18,7 @@ pub(crate) struct Situation {
     pub(crate) run: Option<Run>,
     /// True during a maintenance window.
     pub(crate) is_in_window: bool,
-    /// The region to which another service of the unit is moving, while this one has yet to follow.
+    /// The region to which another service of the unit is moving or has moved, while this one has yet to follow.
     pub(crate) unit_moves_to: Option<RegionId>,
 }
 
@@ -45,6 +45,7 @@ pub(crate) struct Region {
     pub(crate) is_partly_promoted: bool,
     pub(crate) data: Data,
     pub(crate) replication: Replication,
+    pub(crate) application: Application,
     pub(crate) fitness: Fitness,
     pub(crate) traffic: Traffic,
     /// True if its log shows that clients are writing there.
@@ -103,6 +104,8 @@ pub(crate) enum Data {
     /// The service's, with a part that the active region has lost.
     Fuller,
     Service,
+    /// The service's, with writes that are probably a test's. They are named, but hold no choice back.
+    Tested,
     Empty,
     /// Its identity is not that of the service.
     Foreign,
@@ -116,6 +119,15 @@ pub(crate) enum Replication {
     None,
 }
 
+/// What the health check of a region other than the active one says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Application {
+    Up,
+    Down,
+    /// It has no answer, or there is none.
+    Unknown,
+}
+
 /// Whether a region meets the requirements for a move there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fitness {
@@ -127,15 +139,15 @@ pub(crate) enum Fitness {
     Unfit,
 }
 
-/// Whether clients are sent to a region.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Whether clients are sent to a region. If its names differ, the first variant that applies to any of them counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Traffic {
     Here,
-    Elsewhere,
     /// Its probe has no current answer.
     Unknown,
     /// No probe can show it, as when clients find the primary themselves.
     Unobserved,
+    Elsewhere,
 }
 
 /// What has been decided about a region's data.
@@ -180,6 +192,23 @@ pub(crate) struct Outage {
     pub(crate) answer: Answer,
     /// True if a part has failed since people were told about the outage.
     pub(crate) has_worsened: bool,
+    pub(crate) repair: Option<Repair>,
+}
+
+/// A part that is not in the state that it should be in, and so explains that the application fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Repair {
+    pub(crate) part: StrayPart,
+    /// True if the daemon may set it right without a person.
+    pub(crate) is_automatic: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StrayPart {
+    /// It leads to another region.
+    DatabaseName,
+    /// It is stopped, and has not been started in this outage.
+    Process,
 }
 
 /// What people have said about the failover of an outage.
@@ -304,6 +333,19 @@ impl Database {
 }
 
 impl Region {
+    /// True if clients who are sent there cannot be served. A pilot light that has never failed may be about to grow.
+    pub(crate) fn fails_clients(self) -> bool {
+        match self.database {
+            Database::Down | Database::Fenced | Database::Standby => true,
+            Database::Absent => {
+                self.application == Application::Down && (self.fitness != Fitness::Ready || self.awaits_rejoin)
+            }
+            // A provider's API may be lost with its region.
+            Database::Unknown => self.application == Application::Down && self.standing == Standing::Replaced,
+            Database::Writable | Database::WritableStandby | Database::Unspecified => false,
+        }
+    }
+
     /// Returns a fit region that has all the data and no other role.
     pub(crate) fn new(database: Database, traffic: Traffic) -> Self {
         Self {
@@ -311,6 +353,7 @@ impl Region {
             is_partly_promoted: false,
             data: Data::Service,
             replication: Replication::None,
+            application: Application::Unknown,
             fitness: Fitness::Ready,
             traffic,
             is_in_use: false,
@@ -366,7 +409,7 @@ impl Situation {
     /// Returns the clients' writes that `holder` has and `other` lacks.
     pub(crate) fn writes_only_in(&self, holder: RegionId, other: RegionId) -> Writes {
         match holder {
-            _ if holder == other => Writes::None,
+            _ if holder == other || self[holder].data == Data::Tested => Writes::None,
             ACTIVE => self[other].lacks.max(self[other].lacks_of_members),
             // What the active region never had, it cannot have passed on.
             _ => self[holder].extra,
@@ -390,6 +433,7 @@ impl Situation {
         match self[id].traffic {
             Traffic::Here => true,
             Traffic::Elsewhere => false,
+            _ if self[id].data == Data::Tested => false,
             _ if self[id].is_in_use => true,
             _ if id == ACTIVE => !self.others().any(|other| self.has_clients(other)),
             // Clients that find the primary themselves go to the only one there is.
@@ -402,6 +446,11 @@ impl Situation {
     pub(crate) fn serves(&self, id: RegionId) -> bool {
         let is_healthy = if id == ACTIVE { self.outage.is_none() } else { self[id].fitness == Fitness::Ready };
         self[id].database.can_serve() && is_healthy && self.has_clients(id)
+    }
+
+    /// Returns what would end the outage without a move, as far as the databases are in order.
+    pub(crate) fn repair(&self) -> Option<Repair> {
+        self.outage?.repair.filter(|_| self[ACTIVE].database.can_serve() && self.current_move().is_none())
     }
 
     /// True if only this daemon keeps the active region from taking writes.

@@ -3,9 +3,9 @@
 use crate::decide::context::Inputs;
 use crate::decide::placement::observe::identity::is_fuller_copy;
 use crate::decide::placement::observe::servers::Observed;
-use crate::decide::placement::situation::Traffic;
+use crate::decide::placement::situation::{Database, Traffic};
 use crate::decide::regions::stored::Direction;
-use crate::model::{Now, Plan, Truth};
+use crate::model::{Health, Now, Plan, Truth};
 pub(crate) use crate::wording::conflicts::UnsafeSource;
 
 /// The plan parameter that allows overwriting writes that cannot be saved.
@@ -26,9 +26,11 @@ pub(crate) fn check_source_database(
     direction: Direction<'_>,
 ) -> Result<(), UnsafeSource> {
     let observed = Observed::new(inputs, now, direction);
+    let is_served_nowhere = matches!(observed.target(), Database::Fenced | Database::Standby)
+        && observed.names().application(&direction.pair.from) == Health::Down;
     if !observed.source().can_serve() {
         Err(UnsafeSource::NotWritable(direction.pair.from.clone()))
-    } else if observed.traffic(&direction.pair.to) == Traffic::Here {
+    } else if observed.traffic(&direction.pair.to) == Traffic::Here && !is_served_nowhere {
         Err(UnsafeSource::TargetServes(direction.pair.to.clone()))
     } else {
         Ok(())

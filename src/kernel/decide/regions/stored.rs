@@ -53,6 +53,11 @@ impl<'a> Direction<'a> {
         ledger.roles.get(self.service())?.pending.get(&self.pair.to)
     }
 
+    /// True if `to` is recorded as a copy under test.
+    pub(crate) fn is_test_copy(self, ledger: &Ledger) -> bool {
+        ledger.roles.get(self.service()).is_some_and(|roles| roles.test_copies.contains(&self.pair.to))
+    }
+
     /// Returns the service's active run if it belongs to this direction.
     pub(crate) fn active_run(self, ledger: &Ledger) -> Option<&RunLedger> {
         ledger.active_run_of(self.service()).filter(|run| run.scenario == self.scenario.name)
@@ -195,8 +200,8 @@ pub(crate) fn store_roles(cx: &mut DecideContext<'_>, now: Now, service: &Servic
         return false;
     }
     cx.decider.have_roles_changed |= affects_others;
-    if has_moved && let Some(placement) = placement(cx.settings, service) {
-        cx.effects.extend(placement.traffic_probes.values().cloned().map(EngineEffect::ProbeNow));
+    if has_moved {
+        cx.effects.extend(cx.decider.parts().probes_of(service).cloned().map(EngineEffect::ProbeNow));
     }
     // The data-loss guard may be evaluated before the monitor's roles are synchronized again.
     for direction in active_directions(cx.settings, cx.inputs(), service) {
@@ -281,7 +286,10 @@ pub(crate) fn roles_after_move(
         None => PendingRegion { reason: PendingReason::Orphaned, needs_run: true, consent, ..Default::default() },
     };
     let regions = placement(inputs.settings, direction.service()).into_iter().flat_map(|placement| &placement.regions);
-    let others = regions.filter(|region| **region != direction.pair.to);
+    // A copy under test is left to those who test it.
+    let mut test_copies = before.test_copies.clone();
+    test_copies.remove(&direction.pair.to);
+    let others = regions.filter(|region| **region != direction.pair.to && !test_copies.contains(*region));
     let pending = |region: &RegionName| {
         let pending = pending(region);
         PendingRegion { is_stale: pending.is_stale || former_primaries.contains(&region), ..pending }
@@ -294,6 +302,7 @@ pub(crate) fn roles_after_move(
         unknown_epoch: before.unknown_epoch,
         adopted_epoch: before.adopted_epoch,
         other_daemons: before.other_daemons.clone(),
+        test_copies,
         saved_copies: before.saved_copies.clone(),
         ..ServiceRoles::new(direction.pair.to.clone())
     }

@@ -6,11 +6,11 @@
 
 use std::time::Duration;
 
-use crate::decide::context::DecideContext;
+use crate::decide::context::{DecideContext, Inputs};
 use crate::detect::monitor::Monitor;
 use crate::journal::state::incident::Incident;
 use crate::journal::writer::nothing_depends_on;
-use crate::model::{JournalEntry, Now, ScenarioSettings, Verdict, WallTime};
+use crate::model::{Hold, JournalEntry, Now, PolicyDecision, ScenarioSettings, Verdict, WallTime};
 use crate::notify::context::Emitter;
 
 /// Maximum age of usable evidence. Confirming an outage takes less time, and it is too short for a primary to be made
@@ -19,6 +19,37 @@ const MAX_EVIDENCE_AGE: Duration = Duration::from_secs(60);
 /// Maximum number of updates per incident, so that a flapping primary cannot fill the journal. The last update records
 /// that nothing is known.
 const MAX_EVIDENCE_UPDATES: u32 = 20;
+
+/// The number of times within the RPO that the evidence is renewed while a failover is about to start.
+const RENEWALS_PER_RPO: u32 = 4;
+const MIN_RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
+
+fn recorded_at(incident: &Incident) -> WallTime {
+    incident.replication_seen.unwrap_or(incident.opened)
+}
+
+/// True if it is time to record that a primary is still down, because the next process counts the time since as loss.
+/// While the incident waits for a person, which may take days, only a shutdown does that.
+fn is_renewal_due(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, incident: &Incident) -> bool {
+    let Some(rpo) = scenario.rpo.filter(|_| scenario.regions.is_some()) else { return false };
+    let is_down = |pair| inputs.monitor.last_writes(scenario, pair, now.mono).ended_at.is_some();
+    let was_down = incident.replication.iter().filter(|evidence| evidence.down_since.is_some()).count();
+    let interval = (rpo.get() / RENEWALS_PER_RPO).clamp(MIN_RENEWAL_INTERVAL, MAX_EVIDENCE_AGE / 2);
+    let is_about_to_start = now.wall.since(incident.opened) < scenario.rto.get()
+        && matches!(
+            incident.policy_decision,
+            Some(PolicyDecision::Hold(
+                Hold::Confirming { .. }
+                    | Hold::StartupGrace { .. }
+                    | Hold::LowerLayersFirst { .. }
+                    | Hold::AfterService { .. }
+            ))
+        );
+    was_down > 0
+        && (inputs.status.is_shutting_down()
+            || (is_about_to_start && now.wall.since(recorded_at(incident)) >= interval))
+        && scenario.replication.iter().filter(|pair| is_down(pair)).count() == was_down
+}
 
 /// True if a primary has failed or recovered since the evidence was recorded.
 fn replication_changed(monitor: &Monitor, now: Now, scenario: &ScenarioSettings, incident: &Incident) -> bool {
@@ -44,22 +75,33 @@ pub(crate) fn record_replication(cx: &mut DecideContext<'_>, now: Now, scenario:
     // This also matters during the run: a restart must not forget that the primary had recovered.
     let run = incident.run.as_ref().map(|run| cx.journal.run(run));
     let has_run = run.is_some_and(|run| run.counts() && (run.is_recovered() || run.ended.is_some()));
-    if has_run
-        || incident.replication_changes >= MAX_EVIDENCE_UPDATES
-        || !replication_changed(cx.monitor, now, scenario, incident)
-    {
+    if has_run || incident.replication_changes >= MAX_EVIDENCE_UPDATES {
         return;
     }
-    let is_last = incident.replication_changes + 1 == MAX_EVIDENCE_UPDATES;
+    let has_changed = replication_changed(cx.monitor, now, scenario, incident);
+    if !has_changed && !is_renewal_due(cx.inputs(), now, scenario, incident) {
+        return;
+    }
+    let is_last = has_changed && incident.replication_changes + 1 == MAX_EVIDENCE_UPDATES;
     let id = incident.id.clone();
     let replication = if is_last { Vec::new() } else { cx.monitor.replication_evidence(scenario, now) };
     nothing_depends_on(cx.commit(now, JournalEntry::ReplicationSeen { incident: id, replication }));
 }
 
+/// Records before a shutdown which primaries are still down.
+pub(crate) fn renew_replication(cx: &mut DecideContext<'_>, now: Now) {
+    if !cx.status.is_follower() {
+        for scenario in cx.settings.scenarios.iter().filter(|scenario| scenario.regions.is_some()) {
+            record_replication(cx, now, scenario);
+        }
+    }
+}
+
 /// Restores the replication evidence of the open incidents.
 ///
 /// The lag is counted from its measurement until this process first observes the primary, as if the primary had
-/// accepted writes throughout. Under synchronous commit, the standby has every acknowledged write.
+/// accepted writes whenever it was not seen to be down.
+/// Under synchronous commit, the standby has every acknowledged write.
 pub(crate) fn restore_replication(cx: &mut DecideContext<'_>, now: Now) {
     let settings = cx.settings;
     for scenario in &settings.scenarios {
@@ -67,9 +109,12 @@ pub(crate) fn restore_replication(cx: &mut DecideContext<'_>, now: Now) {
         // A future time means that the clock was set back, so the evidence may be of any age.
         let is_recent =
             |recorded_at: WallTime| recorded_at <= now.wall && now.wall.since(recorded_at) <= MAX_EVIDENCE_AGE;
-        let recorded_at = |incident: &Incident| incident.replication_seen.unwrap_or(incident.opened);
         let Some(incident) = incident.filter(|incident| is_recent(recorded_at(incident))) else { continue };
-        for evidence in incident.replication.clone() {
+        for mut evidence in incident.replication.clone() {
+            // Measurements that are later by this much leave it out of the loss.
+            let seen_down = evidence.down_since.map(|since| recorded_at(incident).since(since)).unwrap_or_default();
+            evidence.primary_up = evidence.primary_up.map(|at| at + seen_down);
+            evidence.lag = evidence.lag.map(|(at, lag)| (at + seen_down, lag));
             cx.monitor.restore_pair(now, scenario, &evidence);
         }
     }

@@ -6,7 +6,8 @@
 use crate::decide::context::DecideContext;
 use crate::detect::detector::Detector;
 use crate::detect::monitor::Monitor;
-use crate::detect::replication::lineage::{check_lineage, same_cluster};
+use crate::detect::replication::lineage::{check_lineage, may_have_returned_with_less, same_cluster};
+use crate::detect::replication::setback::Setback;
 use crate::journal::state::ledger::Ledger;
 use crate::model::{
     Divergence, HumanDuration, Importance, JournalEntry, NoticeKind, Now, PredictedLoss, ReplicationPair, Role, RunId,
@@ -70,6 +71,10 @@ pub(crate) fn compare_primaries(monitor: &Monitor, now: Now, pair: &ReplicationP
     let Some((_, old_position)) = old.positions.newest() else {
         return Comparison::Unknown(Incomparable::NoPosition { old: name.clone() });
     };
+    let has_written_since = |setback: &Setback| old.log_history.writes_since(setback.at).0 > 0;
+    if may_have_returned_with_less(old, new) && old.setback.as_deref().is_some_and(has_written_since) {
+        return Comparison::Unknown(Incomparable::WrittenAfterSetback { old: name.clone() });
+    }
     let writes = Writes {
         bytes: Some(old_position.offset.saturating_sub(promoted)),
         transactions: old_position

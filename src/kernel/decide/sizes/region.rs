@@ -34,7 +34,7 @@ pub(crate) struct RegionState {
     pub(crate) is_writable: Truth,
     /// True if the region's own databases answer, and take no writes.
     pub(crate) refuses_writes: bool,
-    /// True if no region that serves is failing.
+    /// True if no region that serves is failing, and no standby has clients.
     pub(crate) is_service_healthy: bool,
     /// The last time at which one of the region's probes came up; `None` if none is up.
     pub(crate) up_since: Option<MonoTime>,
@@ -85,12 +85,12 @@ fn among_directions(
         scenario: direction.index,
         role,
         is_routed,
-        is_idle_behind_silent_router: observed.has_no_traffic_answer()
+        is_idle_behind_silent_router: observed.names().has_no_answer()
             && is_outage_unrouted(inputs, directions)
             && !has_clients(inputs, now, direction),
         is_writable,
         refuses_writes: role != RegionRole::Active && matches!(observed.target(), Database::Standby | Database::Fenced),
-        is_service_healthy: is_healthy(inputs, now, direction.scenario),
+        is_service_healthy: is_healthy(inputs, now, direction.scenario) && observed.names().serving_standby().is_none(),
         up_since: up_since(inputs, leaving.scenario),
     })
 }

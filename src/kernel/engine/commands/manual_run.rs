@@ -13,7 +13,9 @@ use crate::engine::commands::lookup::{require_open_for_scenario, require_plan};
 use crate::engine::commands::moves::lookup::{
     FailoverTarget, needs_recovery, refuse_last_fence, refuse_reprotect_plan, require_active, require_failover_target,
 };
-use crate::engine::commands::moves::primary::{Order, check_order, reinstate, replace_run};
+use crate::engine::commands::moves::primary::{
+    Order, check_order, leading_direction, make_way, reinstate, way_back_of_unit,
+};
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, OperatorCommand, Refusal};
 use crate::model::{
@@ -25,7 +27,7 @@ use crate::run::drills::start::{start_drill, synthetic_scenario};
 use crate::run::parameters::bind_parameters;
 use crate::run::runs::Runs;
 use crate::run::start::{NewRun, start_plan};
-use crate::wording::commands::{RunAnswer, StartRefusal, WrongHandler};
+use crate::wording::commands::{MoveAnswer, RunAnswer, StartRefusal, WrongHandler};
 
 /// Starts a manual failover. It bypasses the condition, its confirmation, the startup grace, the cool-down and the
 /// limit, but not the guards that protect data.
@@ -39,8 +41,16 @@ pub(crate) fn fail_over(
         return Err(Refusal::new(WrongHandler::Failover));
     };
     let scenario = match require_failover_target(cx.settings, cx.inputs(), name)? {
-        FailoverTarget::Scenario(scenario) => scenario,
-        FailoverTarget::ActiveRegion(direction) => return reinstate(cx, now, by, direction, *allow_data_loss, command),
+        FailoverTarget::Scenario(scenario) => Direction::named(cx.settings, cx.inputs(), &scenario.name)
+            .and_then(|own| leading_direction(cx.settings, cx.inputs(), own))
+            .map_or(scenario, |lead| lead.scenario),
+        FailoverTarget::ActiveRegion(direction) if allow_data_loss.is_none() => {
+            return reinstate(cx, now, by, direction, None, command);
+        }
+        FailoverTarget::ActiveRegion(direction) => match way_back_of_unit(cx, now, by.name(), direction)? {
+            Some(back) => back.scenario,
+            None => return reinstate(cx, now, by, direction, *allow_data_loss, command),
+        },
     };
     let plan = scenario.plan.as_ref().and_then(|plan| cx.settings.plan(plan));
     let plan = plan.ok_or_else(|| Refusal::new(StartRefusal::NoPlan { scenario: name }))?;
@@ -127,7 +137,10 @@ fn start_manual_run(
         _ => None,
     };
     let order = direction.map(|direction| check_order(cx.inputs(), now, direction, allow_data_loss)).transpose()?;
-    let Order { replaced, missing } = order.unwrap_or_default();
+    let Order { replaced, under_way, missing } = order.unwrap_or_default();
+    if let Some((run, direction)) = under_way.zip(direction) {
+        return Ok(Answer::for_run(MoveAnswer::AlreadyReturning { run: &run, region: &direction.pair.to }, &run));
+    }
     leave_out(cx.settings, scenario, &missing, &mut plan);
     let scenario = &*without(scenario, &missing);
     let is_outage = incident.is_some() || direction.is_some_and(|direction| needs_recovery(cx.inputs(), direction));
@@ -151,7 +164,7 @@ fn start_manual_run(
         Err(pending) => return Ok(pending),
     };
     if let Some((run, direction)) = replaced.zip(direction) {
-        replace_run(cx, now, &run, &by, &direction.pair.to)?;
+        make_way(cx, now, &run, &by, direction)?;
     }
     let incident = incident.or_else(|| {
         // The operator may have chosen another target than the open incident's.

@@ -331,7 +331,9 @@ impl Engine {
 
         engine.needs_every_observation = saved.needs_every_observation;
         engine.is_pending = saved.is_pending;
-        engine.dirty = if saved.dirty { Scope::All } else { Scope::Unsettled };
+        let has_windows =
+            engine.notifier.maintenance.refresh(&engine.settings, engine.journal.ledger(), checkpoint.created_at);
+        engine.dirty = if saved.dirty || has_windows { Scope::All } else { Scope::Unsettled };
         engine.wake = saved.wake;
         Ok(engine)
     }

@@ -1,6 +1,10 @@
 //! Builds the views of probes and vantages.
 
+use crate::decide::context::Inputs;
+use crate::decide::placement::observe::parts::is_standby_idle;
+use crate::decide::regions::stored::Direction;
 use crate::detect::monitor::Monitor;
+use crate::model::indexes::ScenarioIndex;
 use crate::model::{Health, Now, Verdict};
 use crate::report::view::{ProbeView, VantageView};
 
@@ -46,7 +50,32 @@ fn own_vantage(monitor: &Monitor, now: Now) -> VantageView {
     }
 }
 
-pub(crate) fn probe_view(monitor: &Monitor, now: Now, index: usize) -> ProbeView {
+/// Returns the view of each probe, in the order of the settings.
+pub(crate) fn probe_views(inputs: Inputs<'_>, now: Now) -> Vec<ProbeView> {
+    let (monitor, parts) = (inputs.monitor, inputs.decider.parts());
+    let mut views: Vec<ProbeView> =
+        (0..monitor.detectors().len()).map(|index| probe_view(monitor, now, index)).collect();
+    // No witness votes on these.
+    for index in parts.process_probes().filter_map(|probe| monitor.index_of(probe)) {
+        if monitor.detector_at(index).has_current_facts(now.mono) {
+            (views[index].health, views[index].why) = (Health::Up, String::new());
+        }
+    }
+    let directions = ScenarioIndex::enumerate(&inputs.settings.scenarios)
+        .filter_map(|(index, _)| Direction::at(inputs.settings, index));
+    for direction in directions.filter(|own| own.is_active(inputs.ledger) && is_standby_idle(inputs, now, *own)) {
+        let probes =
+            parts.of(direction.service()).applications.get(&direction.pair.to).into_iter().flat_map(|own| &own.probes);
+        for index in probes.filter_map(|probe| monitor.index_of(probe)) {
+            if views[index].health == Health::Down {
+                views[index].why = format!("{}{}", ProbeView::EXPECTED, views[index].why);
+            }
+        }
+    }
+    views
+}
+
+fn probe_view(monitor: &Monitor, now: Now, index: usize) -> ProbeView {
     let detector = monitor.detector_at(index);
     let verdict = monitor.verdict(index, now.mono);
     let cause = detector.latest.as_ref().and_then(|latest| latest.cause.as_ref()).map(ToString::to_string);

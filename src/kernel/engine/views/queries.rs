@@ -17,7 +17,7 @@ use crate::engine::views::alerts::{open_alerts, restate_alerts};
 use crate::engine::views::events::{event_view, open_events, open_requests, page_of_events};
 use crate::engine::views::incidents::{declared_incidents, escalation_views, incident_view};
 use crate::engine::views::placements::{placement_views, target_views};
-use crate::engine::views::probes::{probe_view, vantage_views};
+use crate::engine::views::probes::{probe_views, vantage_views};
 use crate::engine::views::protection::service_protection;
 use crate::engine::views::runs::run_view;
 use crate::engine::views::scenarios::scenario_view;
@@ -129,7 +129,7 @@ impl Engine {
             members: None,
             config: None,
             vantages,
-            probes: (0..self.monitor.detectors().len()).map(|index| probe_view(&self.monitor, now, index)).collect(),
+            probes: probe_views(self.inputs(), now),
             scenarios,
             moved: moved_services(&self.settings, self.journal.ledger()),
             events: open_events(self.inputs(), now),

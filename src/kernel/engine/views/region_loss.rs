@@ -2,14 +2,17 @@
 //! that are left, the decision, and the gate.
 
 use std::collections::{BTreeMap, HashMap};
+use std::fmt::Display;
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{NotAdmitted, Occasion, Request, admit};
+use crate::decide::guards::choice::objection_hold;
 use crate::decide::placement::advice::conflict_report;
-use crate::decide::placement::decision::{Action, Objection, Upkeep, decide, failover_objection};
+use crate::decide::placement::decision::{Action, Upkeep, decide};
 use crate::decide::placement::observe::assess;
-use crate::decide::placement::observe::servers::foreign_record;
-use crate::decide::placement::situation::{ACTIVE, Answer, Database, Outage, OutageStage, Router, Run};
+use crate::decide::placement::situation::{
+    ACTIVE, Answer, Database, Fitness, Outage, OutageStage, Router, Run, Situation,
+};
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{Hold, Mode, Now, RegionName, ScenarioSettings, VantageId};
@@ -56,41 +59,34 @@ impl<'a> RegionLoss<'a> {
     /// Returns the reason that no failover would start in this active direction, or that it would reach no client.
     pub(super) fn check_move(&mut self, direction: Direction<'_>) -> Option<Unprotected> {
         let (inputs, now) = (self.inputs, self.now);
-        let assessment = assess(inputs.settings, inputs, now, direction.service())?;
-        let (region, mut after_loss) = (assessment.target_of(direction)?, assessment.situation.clone());
-        let stage = OutageStage::Confirmed;
-        after_loss.outage =
-            Some(Outage { stage, spares_databases: false, is_late: false, answer: Answer::None, has_worsened: false });
-        // Any other run gives way.
-        after_loss.run = after_loss.run.filter(|run| matches!(run, Run::Move(_)));
-        if after_loss[ACTIVE].database != Database::Absent {
-            after_loss.regions[ACTIVE.0].database = Database::Down;
-        }
+        let mut assessment = assess(inputs.settings, inputs, now, direction.service())?;
+        let (region, after_loss) = (assessment.target_of(direction)?, without_active_region(&assessment.situation));
         let decision = decide(&after_loss);
-        if decision.conflict.is_none()
-            && let Some(Objection::OtherServes(other) | Objection::WritesElsewhere(other)) =
-                failover_objection(&after_loss, region)
-        {
-            let detail =
-                ProtectionGap::WritesElsewhere { holder: assessment.name(other), to: &direction.pair.to }.to_string();
-            return Some(Unprotected { reason: Reason::DataLoss, detail });
+        let unprotected = |reason, detail: &dyn Display| Some(Unprotected { reason, detail: detail.to_string() });
+        if let Some(conflict) = decision.conflict {
+            return unprotected(Reason::RoleConflict, &conflict_report(inputs, now, &assessment, conflict));
         }
-        let detail = match (decision.conflict, decision.action) {
-            (Some(conflict), _) => conflict_report(inputs, now, &assessment, conflict).to_string(),
-            (None, Action::FailOver(_)) if after_loss.router == Router::Fails => {
-                let detail = ProtectionGap::RouterFails.to_string();
-                return Some(Unprotected { reason: Reason::PlanNotReady, detail });
+        if !matches!(decision.action, Action::FailOver(_)) || decision.upkeep.contains(&(region, Upkeep::Fence)) {
+            return unprotected(
+                Reason::RoleConflict,
+                &ProtectionGap::RolesChanging { from: &direction.pair.from, to: &direction.pair.to },
+            );
+        }
+        // Either lets the failover start, and keeps it from the clients.
+        if after_loss.router == Router::Fails {
+            return unprotected(Reason::PlanNotReady, &ProtectionGap::RouterFails);
+        }
+        if after_loss[region].fitness == Fitness::ApplicationFails {
+            return unprotected(Reason::BackupDown, &ProtectionGap::ApplicationFails { region: &direction.pair.to });
+        }
+        assessment.situation = after_loss;
+        match objection_hold(inputs, now, &assessment, direction, None) {
+            Some(Hold::Vetoed { condition }) if assessment.situation.router == Router::LeadsElsewhere => {
+                unprotected(Reason::PlanNotReady, &condition)
             }
-            (None, Action::FailOver(_)) if after_loss.router == Router::LeadsElsewhere => {
-                let detail = foreign_record(inputs, now, direction)?.to_string();
-                return Some(Unprotected { reason: Reason::PlanNotReady, detail });
-            }
-            (None, Action::FailOver(_)) if !decision.upkeep.contains(&(region, Upkeep::Fence)) => {
-                return self.check_gate(direction);
-            }
-            _ => ProtectionGap::RolesChanging { from: &direction.pair.from, to: &direction.pair.to }.to_string(),
-        };
-        Some(Unprotected { reason: Reason::RoleConflict, detail })
+            Some(hold) => unprotected(reason_for(&hold), &hold),
+            None => self.check_gate(direction).or_else(|| unread_part(inputs, direction)),
+        }
     }
 
     fn check_gate(&mut self, direction: Direction<'_>) -> Option<Unprotected> {
@@ -114,11 +110,44 @@ fn refusal(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<Unp
         inputs.ledger.active_run_of(direction.service()).filter(|run| run.is_reprotect()).map(|run| &run.id);
     let refusal = admit(inputs, now, request).err()?;
     let reason = match &refusal {
-        NotAdmitted::Hold(Hold::RunActive { .. }) => Reason::RunActive,
-        NotAdmitted::Hold(Hold::StateInDoubt { .. }) => Reason::StateInDoubt,
-        NotAdmitted::Hold(Hold::Paused { .. } | Hold::Maintenance { .. }) => Reason::Maintenance,
-        NotAdmitted::Hold(_) => Reason::Vetoed,
+        NotAdmitted::Hold(hold) => reason_for(hold),
         NotAdmitted::AlertOnly | NotAdmitted::NotAuto => Reason::AlertOnly,
     };
     Some(Unprotected { reason, detail: refusal.to_string() })
+}
+
+fn reason_for(hold: &Hold) -> Reason {
+    match hold {
+        Hold::RunActive { .. } => Reason::RunActive,
+        Hold::StateInDoubt { .. } => Reason::StateInDoubt,
+        Hold::Paused { .. } | Hold::Maintenance { .. } => Reason::Maintenance,
+        Hold::LagUnknown { .. } | Hold::LagAboveRpo { .. } | Hold::OtherCluster { .. } => Reason::DataLoss,
+        _ => Reason::Vetoed,
+    }
+}
+
+fn without_active_region(situation: &Situation) -> Situation {
+    let mut after_loss = situation.clone();
+    let stage = OutageStage::Confirmed;
+    after_loss.outage = Some(Outage {
+        stage,
+        spares_databases: false,
+        is_late: false,
+        answer: Answer::None,
+        has_worsened: false,
+        repair: None,
+    });
+    // Any other run gives way.
+    after_loss.run = after_loss.run.filter(|run| matches!(run, Run::Move(_)));
+    if after_loss[ACTIVE].database != Database::Absent {
+        after_loss.regions[ACTIVE.0].database = Database::Down;
+    }
+    after_loss
+}
+
+fn unread_part(inputs: Inputs<'_>, direction: Direction<'_>) -> Option<Unprotected> {
+    let mut probes = inputs.decider.parts().probes_of(direction.service());
+    let probe =
+        probes.find(|probe| inputs.monitor.detector(probe).is_some_and(|part| part.attempted_at().is_none()))?;
+    Some(Unprotected { reason: Reason::WarmingUp, detail: ProtectionGap::Unread { probe }.to_string() })
 }

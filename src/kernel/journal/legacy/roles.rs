@@ -33,6 +33,8 @@ pub(super) struct StoredRoles {
     other_daemons: BTreeMap<RegionName, String>,
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     fuller_copies: BTreeSet<RegionName>,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    test_copies: BTreeSet<RegionName>,
     /// Earlier releases ignore it.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     identities: BTreeSet<String>,
@@ -64,6 +66,7 @@ impl From<StoredRoles> for ServiceRoles {
             adopted_epoch: stored.adopted_epoch,
             other_daemons: stored.other_daemons,
             fuller_copies: stored.fuller_copies,
+            test_copies: stored.test_copies,
             identities: stored.identities,
             shared_move: stored.shared_move,
             asked_in_auto: stored.asked_in_auto,
@@ -89,6 +92,7 @@ impl From<ServiceRoles> for StoredRoles {
             adopted_epoch: roles.adopted_epoch,
             other_daemons: roles.other_daemons,
             fuller_copies: roles.fuller_copies,
+            test_copies: roles.test_copies,
             identities: roles.identities,
             shared_move: roles.shared_move,
             asked_in_auto: roles.asked_in_auto,

@@ -327,10 +327,16 @@ impl Incident {
                 format!("{} by {by}{shown_loss}{loss}", if *approved { "approved" } else { "denied" })
             }
             JournalEntry::ReplicationSeen { replication, .. } => {
+                let is_down = |evidence: &ReplicationEvidence| evidence.down_since.is_some();
+                let is_renewal = replication.iter().any(is_down)
+                    && replication.iter().map(is_down).eq(self.replication.iter().map(is_down));
                 self.replication = replication.clone();
                 self.replication_seen = Some(at);
+                if is_renewal {
+                    return Ok(());
+                }
                 self.replication_changes += 1;
-                let down = replication.iter().any(|evidence| evidence.down_since.is_some());
+                let down = replication.iter().any(is_down);
                 format!("the replication's primary is {}", if down { "down" } else { "back" })
             }
             JournalEntry::IncidentGraded { grade, by, note, .. } => {

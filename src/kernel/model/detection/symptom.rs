@@ -12,7 +12,7 @@ pub enum Symptom {
     Repairing,
     /// A primary refuses writes only because it has restarted, and waits for its role to be confirmed.
     Held,
-    /// The PostgreSQL agent has set that hold.
+    /// The PostgreSQL agent has set that hold. It is only shown.
     HeldByAgent,
     /// A standby fails to replicate, although nobody has stopped it.
     ReplicationBroken,
@@ -22,4 +22,6 @@ pub enum Symptom {
     PromotionIsFinal,
     /// Commits hang for want of disk or memory, and not of a standby.
     StorageFull,
+    /// The process does not run.
+    Stopped,
 }

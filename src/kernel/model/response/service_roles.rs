@@ -45,6 +45,9 @@ pub struct ServiceRoles {
     /// The regions that have data which the active region has lost.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) fuller_copies: BTreeSet<RegionName>,
+    /// The regions that were promoted beside a healthy active region, and to which no name has led since.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) test_copies: BTreeSet<RegionName>,
     /// The identities of the service's database clusters, for those that have one.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) identities: BTreeSet<String>,
@@ -86,6 +89,7 @@ impl ServiceRoles {
             adopted_epoch: None,
             other_daemons: BTreeMap::new(),
             fuller_copies: BTreeSet::new(),
+            test_copies: BTreeSet::new(),
             identities: BTreeSet::new(),
             shared_move: None,
             asked_in_auto: None,
@@ -168,6 +172,11 @@ pub(crate) struct PendingRegion {
 }
 
 impl PendingRegion {
+    /// True if it was the active region, and its rejoin is part of the switchover or was ordered.
+    pub(crate) fn is_rejoin_ordered(&self) -> bool {
+        (self.reason, self.consent) == (PendingReason::WasActive, Consent::Given)
+    }
+
     /// True if it may still follow a former active region, and the pair has a plan that would change that.
     pub(crate) fn is_orphan(&self, pair: &RegionPair) -> bool {
         self.reason == PendingReason::Orphaned && self.needs_run && pair.reprotect.is_some()

@@ -57,3 +57,16 @@ pub struct ProbeView {
     #[serde(default)]
     pub flapping_until: Option<WallTime>,
 }
+
+#[doc(hidden)]
+impl ProbeView {
+    /// What precedes the cause of a health check that should fail.
+    pub(crate) const EXPECTED: &str = "as expected of this standby: ";
+    /// The figure of a process's probe: 1 if it runs, and 0 if not.
+    pub const RUNNING: &str = "process_running";
+
+    /// Returns its health, or `Up` if it is down as it should be.
+    pub fn health_for_its_role(&self) -> Health {
+        if self.health == Health::Down && self.why.starts_with(Self::EXPECTED) { Health::Up } else { self.health }
+    }
+}

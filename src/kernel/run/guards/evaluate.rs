@@ -166,7 +166,7 @@ impl<'a> RunGuards<'a> {
     /// no promotion.
     pub(crate) fn unread_record(&self) -> Vec<&'a Detector> {
         let Some(direction) = self.direction_with_record() else { return Vec::new() };
-        let unanswered = Observed::new(self.inputs, self.now, direction).unanswered_traffic_probes();
+        let unanswered = Observed::new(self.inputs, self.now, direction).names().unanswered_probes();
         unanswered.filter(|probe| self.gate == Gate::BeforeTraffic || probe.attempted_at().is_none()).collect()
     }
 

@@ -3,21 +3,24 @@
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Occasion, Request, admit};
 use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::unit::arrived_member;
 use crate::decide::placement::situation::Database;
 use crate::decide::policy::effective_mode;
-use crate::decide::regions::stored::{Direction, store_roles};
+use crate::decide::regions::stored::{Direction, roles_after_move, store_roles};
 use crate::decide::regions::target::take_over_incident;
+use crate::decide::sizes::pending::resize_after_move;
 use crate::journal::state::run::RunLedger;
 use crate::model::response::service_roles::SharedMove;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{Arguments, Mode, Now, Plan, Purpose, Requester, RunId, RunKind, ServiceRoles};
+use crate::model::{Arguments, Importance, Mode, Now, Plan, Purpose, Requester, RunId, RunKind, ServiceRoles};
 use crate::plan::application::grow_beside_promotion;
 use crate::run::context::RunContext;
 use crate::run::start::{NewRun, bind_plan, start_plan};
+use crate::wording::ServiceFact;
 
 /// Starts the service's own part of the move along this direction: its compute, its steps and its traffic.
 pub(crate) fn accompany(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>) {
-    let Some(lead) = direction.awaited_move(cx.inputs()) else { return };
+    let Some(lead) = direction.awaited_move(cx.inputs()) else { return join_unit(cx, now, direction) };
     let lead_id = lead.id.clone();
     // The lead's promotion is taken on trust, so one that is over must still be in effect.
     let has_same_database = !cx.decider.units().shares_only_traffic(&lead.service, direction.service());
@@ -50,6 +53,26 @@ pub(crate) fn accompany(cx: &mut RunContext<'_>, now: Now, direction: Direction<
             admitted,
             NewRun { scenario: direction.scenario, incident: incident.as_ref(), purpose, plan, kind },
         );
+    }
+}
+
+/// Records the direction's `to` as the active region, if the unit has moved there. The service's other parts are then
+/// set right like any that are out of place.
+pub(crate) fn join_unit(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>) {
+    let (inputs, service) = (cx.inputs(), direction.service());
+    let Some(unit) = arrived_member(inputs, now, direction).filter(|_| inputs.ledger.active_run_of(service).is_none())
+    else {
+        return;
+    };
+    let mut roles = roles_after_move(inputs, now, direction, None, &[]);
+    roles.moved_by.clone_from(&unit.moved_by);
+    for (region, pending) in &mut roles.pending {
+        *pending = unit.pending.get(region).cloned().unwrap_or_default();
+    }
+    resize_after_move(&mut cx.decide_context(), now, direction, direction.pair.switchover.as_ref());
+    if store_roles(&mut cx.decide_context(), now, service, roles) {
+        let subject = ServiceFact::RunsWithUnit { region: &direction.pair.to }.of(service.as_str());
+        direction.notify(cx, now, Importance::Info, subject);
     }
 }
 

@@ -67,6 +67,9 @@ fn cause(assessment: &Assessment<'_>, run: &RunLedger, ending: Ending) -> Option
         Ending::ActiveIsDown => gave_way(AbortReason::ActiveIsDown { active }),
         Ending::ActiveIsFenced => gave_way(AbortReason::ActiveIsFenced { active }),
         Ending::TrafficIsAstray => gave_way(AbortReason::TrafficIsAstray { active }),
+        Ending::UnitMoves if to.is_some() => Some(AbortCause::Superseded {
+            reason: AbortReason::CannotFinish { target: assessment.name(to?) }.to_string(),
+        }),
         Ending::UnitMoves => gave_way(AbortReason::UnitMoves),
         Ending::Overtaken => gave_way(AbortReason::Overtaken { active, target: assessment.name(to?) }),
         Ending::OtherServes(region) => gave_way(AbortReason::MovedByOthers { to: assessment.name(region) }),

@@ -3,6 +3,7 @@
 pub(crate) mod accompany;
 pub(crate) mod ending;
 pub(crate) mod outcome;
+mod processes;
 pub(crate) mod reinstate;
 pub(crate) mod reprotect;
 pub(crate) mod schedule;

@@ -6,10 +6,10 @@ use crate::decide::context::Inputs;
 use crate::decide::placement::observe::fences::{has_fenced_source, is_source_cut_off};
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standby::{MAX_ATTEMPTS, may_reprotect};
+use crate::decide::placement::observe::unit::arrived_member;
 use crate::decide::placement::situation::Database;
 use crate::decide::policy::{plan_duration, time_to_decide};
 use crate::decide::regions::stored::open_incident;
-use crate::decide::regions::stored::placement;
 use crate::decide::regions::stored::{
     Direction, active_directions, is_standby_run, roles_after_move, store_abandoned, store_pending, store_roles,
 };
@@ -79,10 +79,7 @@ pub(crate) fn record_results(cx: &mut RunContext<'_>, now: Now, id: &RunId, resu
     cx.effects.extend(probes.cloned().map(EngineEffect::ProbeNow));
     let ledger = cx.journal.ledger();
     if run.is_reinstatement() {
-        let traffic = placement(cx.settings, direction.service())
-            .into_iter()
-            .flat_map(|placement| placement.traffic_probes.values());
-        cx.effects.extend(traffic.cloned().map(EngineEffect::ProbeNow));
+        cx.effects.extend(cx.decider.parts().probes_of(direction.service()).cloned().map(EngineEffect::ProbeNow));
         if result == RunResult::Done {
             await_application(cx, now, direction, Duration::ZERO);
         }
@@ -156,6 +153,9 @@ fn list_copies(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, copi
 /// Records what a move that did not finish has left in both regions.
 fn record_given_up_move(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, id: &RunId) {
     let (inputs, run) = (cx.inputs(), cx.journal.run(id));
+    if arrived_member(inputs, now, direction).is_some() {
+        return;
+    }
     let has_source = matches!(Observed::new(inputs, now, direction).source(), Database::Writable | Database::Fenced)
         || is_source_cut_off(inputs, now, &[direction]);
     let has_fenced = has_fenced_source(inputs, now, direction, run);
@@ -182,7 +182,7 @@ fn record_given_up_move(cx: &mut RunContext<'_>, now: Now, direction: Direction<
 }
 
 /// Gives the application the time for its `restart`, and `confirm_for` to recover, as far as the RTO allows.
-fn await_application(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, restart: Duration) {
+pub(crate) fn await_application(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, restart: Duration) {
     let directions = active_directions(cx.settings, cx.inputs(), direction.service());
     let Some((owner, incident)) = open_incident(cx.inputs(), &directions) else {
         return;

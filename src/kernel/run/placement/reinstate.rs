@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
-use crate::decide::placement::observe::fences::{fencing_move, is_held_by_agent};
+use crate::decide::placement::observe::fences::{fencing_move, is_held_by_restart};
+use crate::decide::placement::observe::parts::stopped_processes;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::situation::{Database, Traffic};
 use crate::decide::regions::stored::{Direction, last_run_end, store_roles, wake_at};
@@ -17,6 +18,7 @@ use crate::model::{
 use crate::plan::application::scales_beside_promotion;
 use crate::plan::edit::remove_steps;
 use crate::plan::moves::effect;
+use crate::plan::parts::Process;
 use crate::plan::router_check::insert_router_checks;
 use crate::run::context::RunContext;
 use crate::run::start::{NewRun, bind_plan, checks_of, start_plan};
@@ -47,7 +49,8 @@ impl Reinstatement {
         // Such a region is fenced once the router shows that the clients have left it.
         let may_have_clients = !keeps_traffic && observed.traffic(&direction.pair.to) == Traffic::Unknown;
         let (start, stop) = (Start.in_region(&direction.pair.from), Stop.in_region(&direction.pair.to));
-        let was_stopped = has_stopped_workloads(inputs, direction);
+        let was_stopped =
+            has_stopped_workloads(inputs, direction) || !stopped_processes(inputs, now, &[direction]).is_empty();
         remove_steps(&mut plan, |step| match (&step.work, effect(step)) {
             _ if step.terms.is_part_of(&start) => !was_stopped,
             _ if step.terms.is_part_of(&stop) => !was_stopped || may_have_clients,
@@ -73,6 +76,20 @@ impl Reinstatement {
         let mut run = Self::back_from(inputs, now, direction)?;
         remove_steps(&mut run.plan, |step| effect(step) != Some(kind));
         (!run.plan.steps.is_empty()).then_some(run)
+    }
+
+    /// Returns the run that only starts these processes in the direction's `from`.
+    pub(crate) fn starting(
+        processes: &[&Process],
+        inputs: Inputs<'_>,
+        now: Now,
+        direction: Direction<'_>,
+    ) -> Option<Self> {
+        let run = Self::back_from(inputs, now, direction)?;
+        let back = direction.reversed(inputs.settings, inputs)?.scenario;
+        let mut plan = bind_plan(inputs.settings, back.plan.as_ref(), &Arguments::new())?;
+        remove_steps(&mut plan, |step| processes.iter().all(|process| process.start_step != step.name));
+        (!plan.steps.is_empty()).then_some(Self { plan: Plan { steps: plan.steps, ..run.plan }, ..run })
     }
 
     pub(crate) fn start(
@@ -116,7 +133,7 @@ fn has_left_traffic(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> b
 pub(super) fn lift_fence(cx: &mut RunContext<'_>, now: Now, directions: &[Direction<'_>]) {
     let (Some(&first), inputs) = (directions.first(), cx.inputs()) else { return };
     let fenced_by = fencing_move(inputs, now, directions);
-    let is_hold = fenced_by.is_none() && is_held_by_agent(inputs, now, first);
+    let is_hold = fenced_by.is_none() && is_held_by_restart(inputs, now, first);
     let occasion = if is_hold { Occasion::EndHold } else { Occasion::LiftFence };
     let Ok(admitted) = admit(inputs, now, Request::new(occasion, first.scenario)) else { return };
     if is_lifted_by_other(inputs, first) {

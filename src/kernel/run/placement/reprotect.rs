@@ -11,7 +11,7 @@ use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standby::{RESUME_TIMEOUT, has_returned, is_reachable, may_reprotect};
 use crate::decide::placement::situation::{ACTIVE, Database, MoveStage, Traffic};
 use crate::decide::policy::plan_duration;
-use crate::decide::regions::source::check_source;
+use crate::decide::regions::source::{check_source, check_source_database};
 use crate::decide::regions::stored::{Direction, last_run_end, store_pending, wake_at};
 use crate::decide::regions::target::time_for_rejoin;
 use crate::journal::state::run::StepState;
@@ -183,13 +183,17 @@ fn reprotect_due(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, pending
     Some(if may_resume { retry_at.max(returned_at + RESUME_TIMEOUT) } else { retry_at })
 }
 
-/// True if the service could move to the direction's `to` within its RTO once that is a standby.
+/// True if the service could move to the direction's `to` once that is a standby: within its RTO, or back from a
+/// switchover.
 fn would_end_outage(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
     let Some(plan) = direction.pair.reprotect.as_ref().and_then(|plan| inputs.settings.plan(plan)) else {
         return false;
     };
+    let is_ordered = direction.pending(inputs.ledger).is_some_and(PendingRegion::is_rejoin_ordered);
     direction.scenario.requires.iter().all(|need| inputs.monitor.truth(need, now.mono) == Truth::True)
-        && Some(plan_duration(inputs.ledger, plan)) < time_for_rejoin(inputs, now, direction)
+        && check_source_database(inputs, now, direction).is_ok()
+        && time_for_rejoin(inputs, now, direction)
+            .is_some_and(|time| is_ordered || plan_duration(inputs.ledger, plan) < time)
 }
 
 /// Returns another region's reprotect if it is parked or its database is down, and so must give way to the first

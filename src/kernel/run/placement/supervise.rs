@@ -1,5 +1,6 @@
 //! Asks the decision about a service, and carries it out.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use crate::decide::context::DecideContext;
@@ -11,25 +12,31 @@ use crate::decide::placement::observe::local_failover::request_reports;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standby::track_standby;
 use crate::decide::placement::observe::worsening::track_working_parts;
+use crate::decide::placement::observe::writers::track_test_copy;
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::record::{MIN_DURATION, record_findings};
 use crate::decide::placement::situation::{ACTIVE, Answer, Database, Run, Traffic};
-use crate::decide::regions::stored::{Direction, active_directions, placement, wake_at};
+use crate::decide::regions::stored::{Direction, active_directions, wake_at};
 use crate::decide::regions::target::aim_failover;
 use crate::decide::worse_outage::{ask_again, page_new_faults, page_unobserved_parts};
-use crate::model::Now;
+use crate::model::{Importance, Now};
 use crate::run::context::RunContext;
 use crate::run::placement::accompany::{accompany, enlist_by_identity};
 use crate::run::placement::ending::{end_run, skip_router_checks};
+use crate::run::placement::processes::{start_processes, stop_doubled_process};
 use crate::run::placement::reinstate::{lift_fence, restore_traffic};
 use crate::run::placement::reprotect::{fence_old_side, restore_standby};
 use crate::run::placement::switchover::start_requested;
+use crate::wording::ServiceFact;
 
 /// The interval at which the probe results that follow a run are read. An unchanged result causes no evaluation.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Reconciles the whole service if this is its first active direction. Returns true if the direction depends on more
-/// than its condition and its databases.
+/// The key under which a standby that has clients is announced once.
+const SERVING_STANDBY: &str = "serving_standby";
+
+/// Reconciles the whole service if this is its first active direction. Returns false if the service is at rest, so that
+/// only a result of its own probes or a command can change the decision.
 pub(crate) fn supervise(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>) -> bool {
     if !direction.is_active(cx.journal.ledger()) {
         return false;
@@ -40,10 +47,13 @@ pub(crate) fn supervise(cx: &mut RunContext<'_>, now: Now, direction: Direction<
         return false;
     }
     let (service, directions) = (direction.service(), active_directions(cx.settings, cx.inputs(), direction.service()));
+    let mut is_in_order = true;
     if directions.first().is_some_and(|first| first.index == direction.index) {
         track_evidence(&mut cx.decide_context(), now, &directions);
         if let Some(assessment) = assess(cx.settings, cx.inputs(), now, service) {
-            reconcile(cx, now, &assessment);
+            let decision = decide(&assessment.situation);
+            is_in_order = decision.action == Action::Stay && assessment.situation.outage.is_none();
+            reconcile(cx, now, &assessment, &decision);
         }
         if !direction.is_active(cx.journal.ledger()) {
             return false;
@@ -67,11 +77,10 @@ pub(crate) fn supervise(cx: &mut RunContext<'_>, now: Now, direction: Direction<
         wake_at(&mut cx.decide_context(), direction, at);
     }
     let roles = cx.journal.ledger().roles.get(service);
-    directions.len() > 1
+    !is_in_order
         || has_run
         || cx.decider.state(direction.index).wake.is_some()
         || roles.is_some_and(|roles| !roles.pending.is_empty() || roles.request.is_some())
-        || placement(cx.settings, service).is_some_and(|placement| !placement.traffic_probes.is_empty())
 }
 
 /// Records what the probes show now and may not show later. The situation is built from that.
@@ -83,16 +92,16 @@ fn track_evidence(cx: &mut DecideContext<'_>, now: Now, directions: &[Direction<
         track_fuller_copy(cx, now, direction);
         report_replaced_database(cx, now, direction);
         track_standby(cx, now, direction);
+        track_test_copy(cx, now, direction);
     }
     track_identities(cx, now, directions);
     track_working_parts(cx, now, directions);
 }
 
-fn reconcile(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>) {
-    let decision = decide(&assessment.situation);
+fn reconcile(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, decision: &Decision) {
     let run = cx.journal.ledger().active_run_of(assessment.service());
     if !run.is_some_and(|run| run.is_reinstatement() && !run.is_parked()) {
-        record_findings(&mut cx.decide_context(), now, assessment, &decision);
+        record_findings(&mut cx.decide_context(), now, assessment, decision);
         if !assessment.direction(ACTIVE).is_active(cx.journal.ledger()) {
             return;
         }
@@ -105,18 +114,37 @@ fn reconcile(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>) {
         page_new_faults(&mut cx.decide_context(), now, &assessment.directions);
     }
     page_unobserved_parts(&mut cx.decide_context(), now, &assessment.directions);
+    announce_serving_standby(&mut cx.decide_context(), now, assessment.direction(ACTIVE));
+    for &direction in &assessment.directions {
+        stop_doubled_process(&mut cx.decide_context(), now, direction);
+    }
     // A fence goes first, because the action may take the service's turn.
     for &(region, upkeep) in &decision.upkeep {
         restore_standby(cx, now, assessment.direction(region), upkeep);
     }
-    if !awaits_operator(cx, now, assessment, &decision) {
+    if !awaits_operator(cx, now, assessment, decision) {
         act(cx, now, assessment, decision.action);
     }
 }
 
-/// True while traffic that has gone astray may be the first half of a move by hand.
+fn announce_serving_standby(cx: &mut DecideContext<'_>, now: Now, first: Direction<'_>) {
+    let standby = Observed::new(cx.inputs(), now, first).names().serving_standby().cloned();
+    let announced = &mut cx.notifier.scenario_mut(first.index).reasons;
+    let Some(region) = standby else {
+        announced.remove(SERVING_STANDBY);
+        return;
+    };
+    if announced.insert(Cow::Borrowed(SERVING_STANDBY)) {
+        let fact = ServiceFact::StandbyServes { region: &region, active: &first.pair.from };
+        first.notify(cx, now, Importance::Info, fact.of(first.service().as_str()));
+    }
+}
+
+/// True while traffic that has gone astray may be the first half of a move by hand, or is a share that people have
+/// given to a standby.
 fn awaits_operator(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, decision: &Decision) -> bool {
     let first = assessment.direction(ACTIVE);
+    let has_left = Observed::new(cx.inputs(), now, first).names().has_any_left();
     let since = &mut cx.decider.state_mut(first.index).astray_since;
     let is_astray = matches!(decision.action, Action::RestoreTraffic | Action::EndRun(Ending::TrafficIsAstray));
     if !is_astray || matches!(assessment.situation.run, Some(Run::Reinstate { .. })) {
@@ -127,7 +155,7 @@ fn awaits_operator(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_
     if now.mono < due {
         wake_at(&mut cx.decide_context(), first, due);
     }
-    now.mono < due
+    now.mono < due || !has_left
 }
 
 fn act(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, action: Action) {
@@ -137,6 +165,7 @@ fn act(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, action: A
         Action::Accompany(region) => accompany(cx, now, assessment.direction(region)),
         Action::LiftFence => lift_fence(cx, now, &assessment.directions),
         Action::RestoreTraffic => restore_traffic(cx, now, assessment.direction(ACTIVE)),
+        Action::StartProcesses => start_processes(&mut cx.decide_context(), now, &assessment.directions),
         Action::Adopt(region) => enlist_by_identity(cx, now, assessment.direction(region)),
         Action::FenceOldSide => fence_old_side(cx, now, assessment),
         Action::SkipRouterCheck => skip_router_checks(cx, now, assessment),

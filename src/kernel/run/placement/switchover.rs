@@ -77,7 +77,7 @@ fn check_roles<'a>(
         }
         _ => check_source(inputs, now, direction)?,
     }
-    if Observed::new(inputs, now, direction).is_routing_unavailable() {
+    if Observed::new(inputs, now, direction).names().is_routing_unavailable() {
         return Err(SwitchoverObstacle::RoutingUnavailable);
     }
     if occasion == Occasion::ScheduledSwitchover

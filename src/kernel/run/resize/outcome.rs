@@ -1,5 +1,8 @@
 //! Records and reports how a resize has ended.
 
+use std::time::Duration;
+
+use crate::decide::regions::stored::Direction;
 use crate::decide::sizes::pending::{remove_resize, store_resizes};
 use crate::decide::sizes::region::observe_region;
 use crate::journal::state::run::{RunLedger, StepState};
@@ -9,6 +12,7 @@ use crate::model::{
 };
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
+use crate::run::placement::outcome::await_application;
 use crate::wording::steps::StepFailure;
 use crate::wording::{Headline, ServiceFact};
 
@@ -46,6 +50,12 @@ pub(crate) fn record_resize(cx: &mut RunContext<'_>, now: Now, id: &RunId) {
                 notify(cx, now, scenario, Importance::Info, alert, subject);
             }
             remove_resize(&mut cx.decide_context(), now, &scenario.service, &sizing);
+            if is_news
+                && matches!(sizing.change, AdjustmentKind::Start | AdjustmentKind::Grow)
+                && let Some(direction) = Direction::at(cx.settings, index)
+            {
+                await_application(cx, now, direction, Duration::ZERO);
+            }
         }
     }
 }

@@ -37,6 +37,7 @@ fn every_advice() {
         Suggestion::MindFurtherHold(lag_above_rpo()),
         reprotect_first(None),
         reprotect_first(Some(Cost::UpTo { holders: vec!["west".into()], span: MINUTES })),
+        Suggestion::LookFirst { service: "shop".into() },
         Suggestion::Explain { label: "shop".into() },
     ];
     let goals = [Goal::Stay, Goal::Move, Goal::MoveAndOverwriteRecord];
@@ -49,6 +50,10 @@ fn every_advice() {
         Cost::Nothing,
         Cost::UpTo { holders: vec!["east".into()], span: MINUTES },
         Cost::Unknown { holders: vec!["east".into(), "north".into()] },
+        Cost::ByDatabase {
+            holders: vec!["east".into()],
+            spans: vec![("shop-postgres-east".into(), Some(super::MINUTES)), ("shop-redis-east".into(), None)],
+        },
     ];
     let remedies = [
         Remedy::Failover { allowance: Some(MINUTES / 30) },

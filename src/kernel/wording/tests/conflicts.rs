@@ -25,7 +25,10 @@ fn every_conflict() {
         TwoWritable { with_clients: vec![east(), "west".into()], is_in_window: false },
         TwoWritable { with_clients: Vec::new(), is_in_window: true },
         WritableStandby,
-        TrafficAtStandby,
+        TestCopy,
+        ProcessStopped,
+        TrafficAtStandby { probes: Vec::new() },
+        TrafficAtStandby { probes: vec!["shop-postgres-record-west".into()] },
         TrafficUnknown,
     ];
     let sources = [

@@ -50,7 +50,7 @@ fn every_hazard() {
         MissingEvidence::NoSuccessor { serving: "west".into(), former: "east".into() },
         MissingEvidence::MayNotBePrimary("east".into()),
         MissingEvidence::UnsafeSource(UnsafeSource::TargetServes("west".into())),
-        MissingEvidence::Conflict(Box::new(report(&ConflictFact::TrafficAtStandby))),
+        MissingEvidence::Conflict(Box::new(report(&ConflictFact::TrafficAtStandby { probes: Vec::new() }))),
     ];
     let sections = [
         render(file, "Hazard", &hazards, |hazard| Dilemma { hazard, run, step, written_target: None }.to_string()),

@@ -36,6 +36,7 @@ fn every_finding_about_lost_writes() {
         OtherLineage(Hold::OtherCluster { standby: old(), primary: new() }),
         NotStreaming { old: old() },
         PromotionForgotten { new: new() },
+        WrittenAfterSetback { old: old() },
         NoPosition { old: old() },
     ];
     let writes = [

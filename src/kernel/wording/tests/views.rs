@@ -25,7 +25,8 @@ fn protection_gap_examples() -> String {
         MovedUntilFailback { region: Some(to), run, scenario },
         MovedWithoutFailback { region: None, run },
         NobodyCouldDecide { region, shortfall: &"too few vantages would be left for a quorum", silent: &["north-1"] },
-        WritesElsewhere { holder: &"north".into(), to },
+        ApplicationFails { region: to },
+        Unread { probe: &"shop-route53-west".into() },
         RouterFails,
         RolesChanging { from, to },
     ];

@@ -21,7 +21,8 @@ pub(crate) enum ProtectionGap<'a> {
     MovedUntilFailback { region: Option<&'a RegionName>, run: &'a RunId, scenario: &'a ScenarioName },
     MovedWithoutFailback { region: Option<&'a RegionName>, run: &'a RunId },
     NobodyCouldDecide { region: &'a RegionName, shortfall: &'a dyn Worded, silent: &'a [&'a str] },
-    WritesElsewhere { holder: &'a RegionName, to: &'a RegionName },
+    ApplicationFails { region: &'a RegionName },
+    Unread { probe: &'a ProbeName },
     RouterFails,
     RolesChanging { from: &'a RegionName, to: &'a RegionName },
 }
@@ -64,7 +65,8 @@ impl fmt::Display for ProtectionGap<'_> {
                 let silent = (!silent.is_empty()).then(|| silent.join(", "));
                 write!(f, "if {region} is lost, {shortfall}{}", optional("; no response from ", silent, ""))
             }
-            Self::WritesElsewhere { holder, to } => write!(f, "{holder} may have writes that {to} lacks"),
+            Self::ApplicationFails { region } => write!(f, "its application in {region} fails its health check"),
+            Self::Unread { probe } => write!(f, "it is being checked: {probe} has not been read yet"),
             Self::RouterFails => f.write_str("its traffic cannot be moved, because the provider does not answer"),
             Self::RolesChanging { from, to } => write!(f, "the roles of {from} and {to} are changing"),
         }

@@ -219,3 +219,19 @@ async fn output_flood_is_bounded() {
     assert_observed(&finite, Health::Down, CauseKind::PluginCritical);
     assert_eq!(finite.cause().unwrap().detail, "BAD - first");
 }
+
+#[tokio::test]
+async fn status_of_a_process_is_running_stopped_or_unknown() {
+    for (code, is_stopped) in [(0, Some(false)), (2, Some(true)), (3, Some(true)), (255, None)] {
+        let command = ["running", "/bin/sh", "-c", &format!("exit {code}")].map(str::to_owned).to_vec();
+        let probe = super::Exec {
+            command,
+            environment: Default::default(),
+            timeout: LONG_TIMEOUT,
+            marker: format!("probe/status-{code}"),
+        };
+        let observation = run_attempt(&probe, LONG_TIMEOUT).await;
+        assert_eq!(observation.facts().map(|facts| facts.has(kernel::model::Symptom::Stopped)), is_stopped);
+        assert_eq!(observation.health(), if is_stopped.is_some() { Health::Up } else { Health::Unknown });
+    }
+}

@@ -172,9 +172,11 @@ fn hold_that_cannot_be_ended_pages_in_a_window() {
 }
 
 #[test]
-fn primary_that_restarts_read_only_by_itself_stays_so_in_a_window_and_pages() {
+fn primary_that_was_read_only_before_its_restart_stays_so_in_a_window_and_pages() {
     let mut case = Case::new(Setup { database: "mysql", ..Setup::default() });
     open_window(&mut case);
+    case.database(SHOP, A, "is made read-only");
+    case.run_for(2);
     case.restart_held(A);
     case.run_for(60);
     assert_eq!((case.runs_of(""), case.pages("is fenced and accepts no writes")), (0, 1), "{}", case.trace());

@@ -13,6 +13,7 @@ mod harm;
 mod lost_primary;
 mod managed;
 mod pairs;
+mod parts;
 mod protection;
 mod roles;
 mod second_faults;

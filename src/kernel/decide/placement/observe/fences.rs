@@ -81,10 +81,10 @@ pub(super) fn fence_owner(inputs: Inputs<'_>, now: Now, directions: &[Direction<
     }
 }
 
-/// True if only this daemon's agents keep the direction's `from` read-only, because its servers have restarted.
-pub(crate) fn is_held_by_agent(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+/// True if the direction's `from` is read-only just because its servers have restarted, and was not seen so before.
+pub(crate) fn is_held_by_restart(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
     let mut fenced = Observed::new(inputs, now, direction).sources().filter(|source| source.is_fenced());
-    fenced.all(|source| source.has(Symptom::HeldByAgent))
+    fenced.all(|source| source.has(Symptom::Held) && !source.was_fenced_before_hold)
 }
 
 /// Forgets the fence once the active region takes writes, so that a later one by an operator is not taken for ours.

@@ -26,6 +26,8 @@ pub(super) fn data(inputs: Inputs<'_>, observed: Observed<'_>, direction: Direct
         Data::Foreign
     } else if observed.pairs().next().is_some() && observed.pairs().all(is_emptied) {
         Data::Empty
+    } else if direction.is_test_copy(inputs.ledger) && !observed.names().is_router_silent() {
+        Data::Tested
     } else {
         Data::Service
     }
@@ -65,17 +67,45 @@ pub(crate) fn track_fuller_copy(cx: &mut DecideContext<'_>, now: Now, direction:
         direction.update_roles(cx, now, |roles| {
             roles.fuller_copies.remove(region);
         });
-    } else if !is_recorded && !follows && has_active_lost_data(inputs, observed, direction) {
+    } else if !is_recorded && !follows && has_lost_data(inputs, now, direction) {
         direction.update_roles(cx, now, |roles| {
             roles.fuller_copies.insert(region.clone());
         });
     }
 }
 
-fn has_active_lost_data(inputs: Inputs<'_>, observed: Observed<'_>, direction: Direction<'_>) -> bool {
+/// Which of the active region's databases have lost data.
+pub(crate) enum LostData {
+    /// Only stores of keys, beside a relational database that is whole.
+    OfCache,
+    OfMainDatabase,
+    /// Nothing shows any more which, or nothing shows which matters most.
+    Unclear,
+}
+
+/// The direction's `to` must be a fuller copy.
+pub(crate) fn lost_data(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> LostData {
+    let has_keys = |server: &Detector| server.facts.as_ref().is_some_and(|facts| facts.keys.is_some());
+    let (lost, count) = (sources_with_lost_data(inputs, now, direction), direction.scenario.replication.len());
+    if count == 1 || lost.len() == count || !lost.iter().copied().all(has_keys) {
+        LostData::OfMainDatabase
+    } else if lost.is_empty() || Observed::new(inputs, now, direction).sources().all(has_keys) {
+        LostData::Unclear
+    } else {
+        LostData::OfCache
+    }
+}
+
+/// True if the probes show now that the direction's `to` has data which the active region has lost.
+pub(super) fn has_lost_data(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    !sources_with_lost_data(inputs, now, direction).is_empty()
+}
+
+fn sources_with_lost_data<'a>(inputs: Inputs<'a>, now: Now, direction: Direction<'a>) -> Vec<&'a Detector> {
+    let observed = Observed::new(inputs, now, direction);
     let is_moving = inputs.ledger.active_run_of(direction.service()).is_some_and(|run| run.may_have_promoted());
     if is_moving || !observed.source().answers() || is_caused(Harm::SetbackIgnored) {
-        return false;
+        return Vec::new();
     }
     // After a failover, the other regions are expected to have writes that the active one lacks.
     let was_standby = direction.pending(inputs.ledger).is_none_or(|pending| pending.reason == PendingReason::Lost);
@@ -83,7 +113,7 @@ fn has_active_lost_data(inputs: Inputs<'_>, observed: Observed<'_>, direction: D
     let is_among = |server: &Detector, identities: &BTreeSet<String>| {
         server.cluster.as_ref().is_some_and(|identity| identities.contains(identity))
     };
-    observed.pairs().filter(|(_, target)| !is_empty(target)).any(|(source, target)| {
+    let lost = observed.pairs().filter(|(_, target)| !is_empty(target)).filter(|(source, target)| {
         let is_copy = was_standby || has_gone_back_in_shared_history(source, target);
         let is_original = match recorded {
             Some(identities) if is_among(source, identities) || is_among(target, identities) => {
@@ -94,7 +124,8 @@ fn has_active_lost_data(inputs: Inputs<'_>, observed: Observed<'_>, direction: D
         };
         let has_lost_log = is_copy && same_cluster(source, target) && has_lost_log_of(source, target);
         was_replaced_beside(source, target, is_original) || has_lost_log
-    })
+    });
+    lost.map(|(source, _)| source).collect()
 }
 
 /// True if the primary was seen to go backwards, and the standby has replicated from it since its promotion, whatever

@@ -6,6 +6,8 @@ pub(crate) mod fault;
 pub(crate) mod fences;
 pub(crate) mod identity;
 pub(crate) mod local_failover;
+pub(crate) mod names;
+pub(crate) mod parts;
 mod region;
 mod run;
 pub(crate) mod servers;
@@ -13,32 +15,35 @@ pub(crate) mod standby;
 mod standing;
 pub(crate) mod unit;
 pub(crate) mod worsening;
+pub(crate) mod writers;
 mod writes;
 
 use std::cmp::Reverse;
 use std::time::Duration;
 
 use self::control::control;
-use self::fault::is_application_failure;
+use self::fault::{is_application_failure, outage_start};
 use self::fences::{fence_owner, is_source_cut_off};
+use self::identity::has_lost_data;
 use self::region::observe_region;
 use self::run::{observe_run, router};
 use self::servers::Observed;
-use self::unit::{leaves_member_down, member_loss, member_objection};
+use self::unit::{arrived_member, leaves_member_down, member_loss, member_objection};
 use self::worsening::{is_refused, new_faults};
-use self::writes::Measurement;
+use self::writes::{Measurement, measure};
 use crate::decide::approval::authorization::current_authorization;
 use crate::decide::context::Inputs;
 use crate::decide::maintenance::blocking_window;
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::situation::{
-    ACTIVE, Answer, Database, FenceOwner, Outage, OutageStage, Region, RegionId, Situation, Standing, Traffic, Writes,
+    ACTIVE, Answer, Data, Database, FenceOwner, Outage, OutageStage, Region, RegionId, Situation, Standing, Traffic,
+    Writes,
 };
 use crate::decide::policy::{plan_duration, time_to_decide};
 use crate::decide::regions::stored::{Direction, active_directions, open_incident, placement};
 use crate::detect::replication::unseen;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{Now, RegionName, ServiceName, Settings, Truth};
+use crate::model::{Now, ProbeName, RegionName, ReplicationPair, ScenarioSettings, ServiceName, Settings, Truth};
 
 /// A situation, with the names and the amounts that people need.
 pub(crate) struct Assessment<'a> {
@@ -77,6 +82,34 @@ impl<'a> Assessment<'a> {
         }
     }
 
+    /// The same for each of the service's databases, by the name of its probe in `holder`. Empty if it has only one.
+    pub(crate) fn amounts_by_database(
+        &self,
+        inputs: Inputs<'_>,
+        now: Now,
+        holder: RegionId,
+        other: RegionId,
+    ) -> Vec<(ProbeName, Amount)> {
+        let id = if holder == ACTIVE { other } else { holder };
+        let whole = self.direction(id);
+        let is_loss_located = has_lost_data(inputs, now, whole);
+        let amount = |pair: &ReplicationPair| {
+            let scenario = ScenarioSettings { replication: vec![pair.clone()], ..whole.scenario.clone() };
+            let (direction, mut region) = (Direction { scenario: &scenario, ..whole }, self.situation[id]);
+            if region.data == Data::Fuller && is_loss_located && !has_lost_data(inputs, now, direction) {
+                region.data = Data::Service;
+            }
+            let measured = measure(inputs, now, direction, &region);
+            Some(if holder == ACTIVE {
+                (pair.primary.clone()?, measured.lacks)
+            } else {
+                (pair.standby.clone(), measured.extra)
+            })
+        };
+        let pairs = &whole.scenario.replication;
+        if pairs.len() > 1 { pairs.iter().filter_map(amount).collect() } else { Vec::new() }
+    }
+
     /// Returns the most that the choice of a region gives up of any other's writes.
     pub(crate) fn loss(&self, region: RegionId) -> Amount {
         self.situation.all().map(|holder| self.amount_only_in(holder, region)).max().unwrap_or(Amount::None)
@@ -109,7 +142,9 @@ pub(crate) fn assess<'a>(
         regions.push(region);
         measurements.push(measurement);
     }
-    let awaited = directions.iter().position(|direction| direction.awaited_move(inputs).is_some());
+    let awaited = directions.iter().position(|direction| {
+        direction.awaited_move(inputs).is_some() || arrived_member(inputs, now, *direction).is_some()
+    });
     let mut situation = Situation {
         control: control(inputs.ledger, service),
         regions,
@@ -152,6 +187,7 @@ fn outage(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>]) -> Option<
         is_late: time_to_decide(inputs, now, scenario, incident).is_zero(),
         answer,
         has_worsened: !new_faults(inputs, now, directions).is_empty(),
+        repair: parts::repair(inputs, now, directions, outage_start(inputs, now, incident)),
     })
 }
 

@@ -5,15 +5,15 @@ use crate::decide::guards::guard::GuardContext;
 use crate::decide::guards::target::{StandbyApplication, fitness_guards};
 use crate::decide::placement::observe::fences::is_target_cut_off;
 use crate::decide::placement::observe::identity::data;
+use crate::decide::placement::observe::parts::has_standby_application_failed;
 use crate::decide::placement::observe::servers::{Observed, missing_databases};
 use crate::decide::placement::observe::standing::standing;
 use crate::decide::placement::observe::writes::{Measurement, measure};
-use crate::decide::placement::situation::{Database, Fitness, Region, Replication, Traffic};
+use crate::decide::placement::situation::{Application, Database, Fitness, Region, Replication, Traffic};
 use crate::decide::regions::stored::{Direction, open_incident};
 use crate::detect::detector::Detector;
 use crate::journal::state::run::RunLedger;
 use crate::model::{Health, Now};
-use crate::plan::application::application_probes;
 
 /// Describes the direction's `to`. `directions` are the service's active directions.
 pub(super) fn observe_region(
@@ -35,11 +35,17 @@ pub(super) fn observe_region(
     };
     let incident = open_incident(inputs, directions).map(|(_, incident)| incident);
     let mut runs = incident.into_iter().flat_map(|incident| inputs.ledger.runs_of(&incident.id));
+    let application = match observed.names().application(&direction.pair.to) {
+        Health::Up => Application::Up,
+        Health::Down => Application::Down,
+        Health::Unknown => Application::Unknown,
+    };
     let mut region = Region {
         is_partly_promoted: database == Database::Writable && !observed.is_target_all_writable(),
         data: data(inputs, observed, direction),
         replication,
-        fitness: fitness(inputs, now, direction),
+        application,
+        fitness: fitness(inputs, now, direction, application),
         awaits_rejoin: direction.pending(inputs.ledger).is_some(),
         was_tried: runs.any(|run| run.is_superseded() && run.scenario == direction.scenario.name),
         ..Region::new(database, traffic)
@@ -51,7 +57,7 @@ pub(super) fn observe_region(
     (region, measurement)
 }
 
-fn fitness(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Fitness {
+fn fitness(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, application: Application) -> Fitness {
     let scenario = direction.scenario;
     let lacks_quorum = inputs.decider.state(direction.index).lacks_quorum;
     let holds = |scenario, application| {
@@ -59,16 +65,14 @@ fn fitness(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Fitness {
     };
     let passes = |scenario, application| holds(scenario, application).iter().all(|guard| guard.hold_reason.is_none());
     // Until its promotion, an application may be down by design.
-    let is_down = |probe| {
-        inputs.monitor.index_of(probe).is_some_and(|at| inputs.monitor.verdict(at, now.mono).health() == Health::Down)
-    };
-    let has_failed_after_promotion = direction.active_move(inputs.ledger).is_some_and(RunLedger::may_have_promoted)
-        && application_probes(inputs.settings, scenario).into_iter().any(is_down);
+    let has_failed = application == Application::Down
+        && (direction.active_move(inputs.ledger).is_some_and(RunLedger::may_have_promoted)
+            || has_standby_application_failed(inputs, now, direction));
     if scenario.plan.is_none() {
         return Fitness::Unfit;
     }
     if passes(scenario, StandbyApplication::Required) {
-        return if has_failed_after_promotion { Fitness::ApplicationFails } else { Fitness::Ready };
+        return if has_failed { Fitness::ApplicationFails } else { Fitness::Ready };
     }
     let [veto, requirements] = holds(scenario, StandbyApplication::Waived).map(|guard| guard.hold_reason);
     match (veto, requirements) {

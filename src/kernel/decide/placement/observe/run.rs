@@ -15,6 +15,7 @@ use crate::decide::replication::returned::has_returned_during;
 use crate::detect::detector::Detector;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
+use crate::model::response::service_roles::PendingRegion;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{
     AdjustmentKind, Applied, EffectKind, Gate, GuardStop, Now, ProbeName, Purpose, StepEnd, StopReason, Truth,
@@ -46,7 +47,13 @@ pub(super) fn observe_run(inputs: Inputs<'_>, now: Now, directions: &[Direction<
     } else if run.has_moved_roles {
         Run::AfterMove
     } else if run.is_reprotect() {
-        Run::Rejoin { is_by_operator: run.is_reprotect_by_operator(), is_stopped: run.is_parked() }
+        let is_ordered = |own: &Direction<'_>| {
+            own.active_run(inputs.ledger).and(own.pending(inputs.ledger)).is_some_and(PendingRegion::is_rejoin_ordered)
+        };
+        Run::Rejoin {
+            is_by_operator: run.is_reprotect_by_operator() || directions.iter().any(is_ordered),
+            is_stopped: run.is_parked(),
+        }
     } else if run.is_reinstatement() {
         let allowed = plan_duration(inputs.ledger, &run.plan).saturating_mul(2).max(MIN_PATIENCE_WITH_STEP);
         let is_overdue = run.is_own_reinstatement() && inputs.times.since_start(&run.id, now.mono) > Some(allowed);
@@ -61,12 +68,15 @@ pub(super) fn observe_run(inputs: Inputs<'_>, now: Now, directions: &[Direction<
 pub(super) fn router(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>]) -> Router {
     let has_failed = |direction: &Direction<'_>| {
         let run = inputs.ledger.active_run_of(direction.service());
-        Observed::new(inputs, now, *direction).is_router_silent()
+        Observed::new(inputs, now, *direction).names().is_router_silent()
             || run.is_some_and(|run| Watch { inputs, now, direction: *direction, run }.router_failing_for().is_some())
     };
     if directions.iter().any(has_failed) && !is_caused(Harm::RouterUnproved) {
         Router::Fails
-    } else if directions.first().is_some_and(|first| Observed::new(inputs, now, *first).undeclared_target().is_some()) {
+    } else if directions
+        .first()
+        .is_some_and(|first| Observed::new(inputs, now, *first).names().undeclared_target().is_some())
+    {
         Router::LeadsElsewhere
     } else {
         Router::Works
@@ -179,7 +189,9 @@ impl Watch<'_> {
             Pace::Halted
         } else if self.is_overdue() {
             Pace::Overdue
-        } else if is_stopped || self.router_failing_for() >= Some(self.patience(MIN_PATIENCE_WITH_CALL)) {
+        } else if is_stopped
+            || self.router_failing_for().max(self.start_failing_for()) >= Some(self.patience(MIN_PATIENCE_WITH_CALL))
+        {
             Pace::Stuck
         } else if run.is_parked() {
             Pace::Halted
@@ -217,12 +229,24 @@ impl Watch<'_> {
             StepState::Applied(Applied::Accepted { .. }) => false,
             StepState::Parked { .. } => run.guard_stop(*step).is_none(),
             StepState::Applied(_) => true,
-            _ => run.steps[*step].attempts > 1 || self.observed().is_routing_unavailable(),
+            _ => run.steps[*step].attempts > 1 || self.observed().names().is_routing_unavailable(),
         };
         let calls_router = |step: &StepIndex| {
             is_router_check(&run.plan.steps[*step]) || run.steps_with(EffectKind::Route).any(|route| route == *step)
         };
         self.open_steps().filter(calls_router).filter(is_failing).map(|step| self.open_for(step)).max()
+    }
+
+    /// Returns the time for which a planned move has tried in vain to start what it has stopped in the old region.
+    fn start_failing_for(self) -> Option<Duration> {
+        let (run, start) = (self.run, AdjustmentKind::Start.in_region(&self.direction.pair.to));
+        let is_failing = |step: &StepIndex| {
+            run.is_planned_switchover()
+                && run.plan.steps[*step].terms.is_part_of(&start)
+                && run.steps[*step].attempts > 1
+                && !matches!(run.steps[*step].state, StepState::Applied(Applied::Accepted { .. }))
+        };
+        self.open_steps().filter(is_failing).map(|step| self.open_for(step)).max()
     }
 
     /// True if a guard or a failure has stopped a step for long enough.

@@ -3,17 +3,15 @@
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
+use crate::decide::placement::observe::names::Names;
 use crate::decide::placement::situation::{Database, Traffic};
 use crate::decide::regions::parts::promotions;
-use crate::decide::regions::stored::{Direction, last_run_end, placement};
+use crate::decide::regions::stored::{Direction, last_run_end};
 use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::check_lineage;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{CauseKind, Condition, Epoch, Health, MonoTime, Now, ProbeName, RegionName, Role};
+use crate::model::{Condition, Epoch, Health, MonoTime, Now, ProbeName, RegionName, Role};
 use crate::wording::placement::ForeignRecord;
-
-/// The time after a move for which a resolver may still return the former region.
-const MAX_CACHE_AGE: Duration = Duration::from_secs(600);
 
 /// Returns the state that a database's probe has reported since `since`.
 fn database_state(detector: &Detector, since: Option<MonoTime>, now: MonoTime) -> Database {
@@ -71,24 +69,13 @@ impl<'a> Observed<'a> {
         self.sources().zip(self.targets())
     }
 
-    fn traffic_probe(self, region: &RegionName) -> Option<&'a Detector> {
-        let probe = placement(self.inputs.settings, self.direction.service())?.traffic_probes.get(region)?;
-        if is_caused(Harm::TrafficIgnored) || is_caused(Harm::ServingSideIgnored) {
-            return None;
-        }
-        self.inputs.monitor.detector(probe)
-    }
-
-    /// Returns the traffic probes of both regions.
-    pub(super) fn traffic_probes(self) -> impl Iterator<Item = &'a Detector> {
-        [&self.direction.pair.from, &self.direction.pair.to]
-            .into_iter()
-            .filter_map(move |region| self.traffic_probe(region))
+    pub(crate) fn names(self) -> Names<'a> {
+        Names::new(self.inputs, self.now, self.direction)
     }
 
     /// Returns the probes of the databases and the traffic of both regions.
     pub(super) fn evidence(self) -> impl Iterator<Item = &'a Detector> {
-        self.sources().chain(self.targets()).chain(self.traffic_probes())
+        self.sources().chain(self.targets()).chain(self.names().probes())
     }
 
     fn states(self, detectors: impl Iterator<Item = &'a Detector>) -> impl Iterator<Item = Database> {
@@ -141,51 +128,26 @@ impl<'a> Observed<'a> {
         self.sources().chain(self.targets()).any(is_due)
     }
 
-    fn moved_at(self) -> Option<MonoTime> {
-        let moved_at = self.inputs.ledger.roles.get(self.direction.service())?.moved_at?;
-        // A clock that was set back must not put the move into the future.
-        Some(self.now.mono_of(moved_at)).filter(|at| *at <= self.now.mono)
-    }
-
     /// Returns whether traffic has been seen to go to a region since the service last moved.
     pub(crate) fn traffic(self, region: &RegionName) -> Traffic {
-        let Some(detector) = self.traffic_probe(region) else { return Traffic::Unobserved };
-        let (now, moved_at) = (self.now.mono, self.moved_at());
-        if let Some(role) = detector.role() {
-            return match role {
-                _ if !detector.has_current_facts(now) || detector.facts_at < moved_at => Traffic::Unknown,
-                Role::Primary => Traffic::Here,
-                Role::Replica => Traffic::Elsewhere,
-            };
-        }
-        // A probe without a role may ask a resolver, and is of no use until that has dropped the former region.
-        let shows_former_region = |at: MonoTime| match *region == self.direction.pair.from {
-            true => detector.last_up < Some(at),
-            false => detector.last_bad < Some(at),
-        };
-        let is_current =
-            detector.is_fresh(now) && !detector.in_doubt() && Some(detector.seen()) >= detector.attempted_at();
-        if !is_current {
-            return Traffic::Unknown;
-        }
-        match detector.health() {
-            None | Some(Health::Unknown) => Traffic::Unknown,
-            _ if moved_at.is_some_and(|at| now.since(at) < MAX_CACHE_AGE && shows_former_region(at)) => {
-                Traffic::Unobserved
-            }
-            Some(Health::Up) => Traffic::Here,
-            Some(Health::Down) => Traffic::Elsewhere,
-        }
+        self.names().traffic(region)
     }
 
     /// Returns the names of the traffic probes of both regions.
     pub(crate) fn traffic_probe_names(self) -> impl Iterator<Item = ProbeName> {
-        self.traffic_probes().map(|probe| probe.settings.name.clone())
+        self.names().probes().map(|probe| probe.settings.name.clone())
     }
 
     /// True if a database in `from` has failed its latest attempts, although it may not count as down yet.
     pub(crate) fn is_source_failing(self) -> bool {
         self.sources().any(|source| source.first_bad().is_some())
+    }
+
+    /// True if every part whose failure is an outage of `from` has been tried, and none has ever been seen working.
+    pub(crate) fn has_source_never_answered(self) -> bool {
+        let probes = self.direction.scenario.when.down_probes();
+        let mut parts = probes.iter().filter_map(|probe| self.inputs.monitor.detector(probe)).chain(self.sources());
+        parts.all(|part| part.attempted_at().is_some() && part.last_up.is_none())
     }
 
     /// True if a database in `from` did not report its state at the last attempt.
@@ -229,7 +191,7 @@ impl<'a> Observed<'a> {
         let mut probes: Vec<&Detector> = self.sources().chain(self.targets()).collect();
         // Nothing is concluded from a server that is down, and its timeout would delay the fence.
         probes.retain(|database| database.health() != Some(Health::Down) || database.in_doubt());
-        probes.extend(self.traffic_probes());
+        probes.extend(self.names().probes());
         if let Some(leaving) = direction.reversed(inputs.settings, inputs)
             && leaving.is_active(inputs.ledger)
         {
@@ -255,52 +217,11 @@ impl<'a> Observed<'a> {
         let managers = managers.filter_map(|subject| self.inputs.monitor.detector(&subject.probe));
         self.sources().next().is_some() && self.sources().chain(managers).all(Detector::is_out_of_reach)
     }
-
-    /// True if the router has not answered for as many attempts as it takes a probe to fall. A probe that has never
-    /// worked shows that only by its cause, because it may just lack a permission.
-    pub(crate) fn is_router_silent(self) -> bool {
-        self.traffic_probe(&self.direction.pair.to).is_some_and(|probe| {
-            let cause = probe.latest.as_ref().and_then(|latest| latest.cause.as_ref());
-            probe.health() == Some(Health::Unknown)
-                && (self.is_routing_unavailable() || cause.is_some_and(|cause| cause.kind == CauseKind::ControlPlane))
-        })
-    }
-
-    /// True if the traffic probes of both regions have had no answer for as many attempts as it takes them to fall.
-    pub(crate) fn has_no_traffic_answer(self) -> bool {
-        self.traffic_probes().next().is_some()
-            && self.traffic_probes().all(|probe| probe.health() == Some(Health::Unknown))
-    }
-
-    /// Returns the target of the service's record if it was no region's when it was last read. All probes must have read
-    /// the same, because they do not read at the same time.
-    pub(crate) fn undeclared_target(self) -> Option<&'a str> {
-        let regions = &placement(self.inputs.settings, self.direction.service())?.regions;
-        let mut targets = regions.iter().map(|region| {
-            let probe = self.traffic_probe(region).filter(|probe| probe.facts_at >= self.moved_at())?;
-            probe.facts.as_ref()?.source.as_deref().filter(|_| probe.role() == Some(Role::Replica))
-        });
-        let first = targets.next()??;
-        targets.all(|target| target == Some(first)).then_some(first)
-    }
-
-    /// Returns the traffic probes of all regions that have had no answer since the daemon started.
-    pub(crate) fn unanswered_traffic_probes(self) -> impl Iterator<Item = &'a Detector> {
-        let regions = placement(self.inputs.settings, self.direction.service()).map(|placement| &placement.regions);
-        let probes = regions.into_iter().flatten().filter_map(move |region| self.traffic_probe(region));
-        probes.filter(|probe| probe.facts_at.is_none() && matches!(probe.health(), None | Some(Health::Unknown)))
-    }
-
-    /// True if the system that routes the traffic has reported on `to` before, but did not at the last attempt.
-    pub(crate) fn is_routing_unavailable(self) -> bool {
-        let detector = self.traffic_probe(&self.direction.pair.to);
-        detector.is_some_and(|detector| detector.role().is_some() && detector.facts_at < detector.attempted_at())
-    }
 }
 
 /// Returns the service's record if it leads to none of its regions.
 pub(crate) fn foreign_record(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<ForeignRecord> {
-    let target = Observed::new(inputs, now, direction).undeclared_target()?;
+    let target = Observed::new(inputs, now, direction).names().undeclared_target()?;
     Some(ForeignRecord { target: target.to_owned() })
 }
 

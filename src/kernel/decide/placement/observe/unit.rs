@@ -11,7 +11,7 @@ use crate::decide::placement::observe::region::observe_region;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::situation::{Database, Traffic};
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
-use crate::model::{Now, ServiceName};
+use crate::model::{Now, ServiceName, ServiceRoles};
 use crate::wording::guards::Unfitness;
 
 /// Returns why another service of the unit cannot move along this direction.
@@ -32,6 +32,25 @@ pub(super) fn leaves_member_down(inputs: Inputs<'_>, now: Now, direction: Direct
 pub(super) fn member_loss(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<MemberLoss> {
     let is_of_other = |loss: &&MemberLoss| !inputs.decider.units().covers(direction.service(), &loss.service);
     members(inputs, now, direction)?.losses.iter().find(is_of_other).cloned()
+}
+
+/// Returns the roles of a member whose run has moved this service's databases to the direction's `to`, where they were
+/// last seen as primaries. The service has been left behind, or was added since.
+pub(crate) fn arrived_member<'a>(inputs: Inputs<'a>, now: Now, direction: Direction<'_>) -> Option<&'a ServiceRoles> {
+    let (units, roles, service) = (inputs.decider.units(), &inputs.ledger.roles, direction.service());
+    if units.group_of(service).is_empty()
+        || direction.pending(inputs.ledger).is_some_and(|pending| pending.is_stale)
+        || !Observed::new(inputs, now, direction).was_target_primary()
+    {
+        return None;
+    }
+    let moved_at = roles.get(service).and_then(|own| own.moved_at);
+    let mut members = units
+        .group_of(service)
+        .iter()
+        .filter(|other| units.covers(other, service))
+        .filter_map(|other| roles.get(other));
+    members.find(|other| other.active == direction.pair.to && other.moved_by.is_some() && other.moved_at > moved_at)
 }
 
 /// True if a member serves in the region that the direction leaves. `own` are that member's active directions.

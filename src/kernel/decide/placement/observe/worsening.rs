@@ -6,6 +6,7 @@ use crate::detect::detector::Detector;
 use crate::journal::queries::has_active_run;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
+use crate::journal::state::run::RunLedger;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{Health, Hold, Now, PolicyDecision, ProbeName, RunResult};
 
@@ -25,6 +26,7 @@ fn awaits_person(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, inciden
     }
     is_refused(inputs.ledger, incident)
         || incident.is_asked_despite_restraint()
+        || inputs.ledger.active_run_of(direction.service()).is_some_and(RunLedger::is_reprotect_by_operator)
         || match &incident.policy_decision {
             Some(PolicyDecision::Hold(Hold::AlreadyRun { .. })) => true,
             Some(PolicyDecision::Hold(reason)) => reason.pages(),

@@ -20,7 +20,7 @@ use crate::model::{EffectKind, MonoTime, Now, Role, Symptom};
 
 /// The number of observations with new writes that this daemon's own cannot explain: an epoch, and a test of the
 /// promotion.
-const STEADY_WRITES: usize = 3;
+pub(super) const STEADY_WRITES: usize = 3;
 
 /// The amounts behind the fields of [`Region`] that have the same names.
 pub(super) struct Measurement {
@@ -134,7 +134,7 @@ impl Meter<'_> {
         match region.data {
             Data::Fuller => return Amount::Unknown,
             Data::Empty | Data::Foreign => return Amount::None,
-            Data::Service => {}
+            Data::Service | Data::Tested => {}
         }
         let per_database = self.observed.pairs().map(|(source, target)| match run {
             Some(run) if run.may_have_promoted() => self.written_to_target(run, source, target),
@@ -218,7 +218,7 @@ impl Meter<'_> {
         let Some(seen) = self.direction.pending(self.inputs.ledger).and_then(|pending| pending.served_since) else {
             return Amount::None;
         };
-        let unnoticed = self.observed.traffic_probes().map(|probe| probe.settings.interval.get()).max();
+        let unnoticed = self.observed.names().probes().map(|probe| probe.settings.interval.get()).max();
         match target.log_history.writes_since(self.now.mono_of(seen).minus(unnoticed.unwrap_or_default())) {
             _ if target.log_history.is_empty() => Amount::Unknown,
             (0, _) => Amount::None,

@@ -6,21 +6,27 @@ use crate::decide::placement::advice::{advise, cost_of, failover_command, is_sta
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::choices::{Obstacle, choice};
 use crate::decide::placement::observe::fences::fencing_move;
+use crate::decide::placement::observe::parts::stopped_processes;
 use crate::decide::placement::observe::servers::{Observed, missing_databases};
+use crate::decide::placement::observe::unit::arrived_member;
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::situation::{ACTIVE, Data, Database, MoveKind, MoveStage, Pace, RegionId, Traffic};
-use crate::decide::regions::stored::{Direction, store_abandoned};
+use crate::decide::regions::stored::{Direction, active_directions, store_abandoned, store_pending};
 use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change};
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, OperatorCommand, Refusal};
+use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::require_recorded;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{AbortCause, HumanDuration, Now, Purpose, RegionName, RunId};
-use crate::model::{EffectKind, ProbeName, ServiceName, Settings};
+use crate::model::{Arguments, EffectKind, ProbeName, ServiceName, Settings};
+use crate::plan::router_check::is_router_check;
 use crate::run::context::RunContext;
 use crate::run::drive::drive;
+use crate::run::placement::accompany::join_unit;
 use crate::run::placement::ending::dismiss;
 use crate::run::placement::reinstate::Reinstatement;
+use crate::run::start::bind_plan;
 use crate::wording::commands::{DaemonRefusal, MoveAnswer, MoveRefusal};
 use crate::wording::views::RecordText;
 
@@ -39,7 +45,7 @@ pub(crate) fn reinstate(
         let choices = advise(inputs, now, service);
         return Err(Refusal::new(MoveRefusal::ActiveRegionDown { service, region, choices: &choices }));
     }
-    if !is_stay_contested(&assessment.situation) {
+    if !is_stay_contested(&assessment.situation) && stopped_processes(inputs, now, &assessment.directions).is_empty() {
         return Ok(Answer::new(MoveAnswer::AlreadyPrimary { service, region }));
     }
     let active = inputs.ledger.active_run_of(service);
@@ -72,7 +78,7 @@ pub(crate) fn reinstate(
     let purpose = Purpose::Reinstate { by, allow_data_loss: allowed_loss.map(HumanDuration::get) };
     let run = run.start(cx, now, admitted, purpose);
     let run = run.ok_or_else(|| Refusal::new(DaemonRefusal::JournalNotWritable))?;
-    let cost = cost_of(&assessment, ACTIVE);
+    let cost = cost_of(cx.inputs(), now, &assessment, ACTIVE);
     Ok(Answer::for_run(MoveAnswer::Stays { run: &run, service, region, cost: &cost }, &run))
 }
 
@@ -88,6 +94,13 @@ fn require_assessment<'a>(
 /// Returns the run that takes the service back from wherever it has begun to move.
 fn choose_run(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Option<Reinstatement> {
     let situation = &assessment.situation;
+    let stopped = stopped_processes(inputs, now, &assessment.directions);
+    let is_in_place = situation[ACTIVE].database.can_serve()
+        && situation.current_move().is_none()
+        && situation.others().all(|id| !situation.has_clients(id));
+    if is_in_place && !stopped.is_empty() && situation.others().all(|id| !situation[id].database.takes_writes()) {
+        return Reinstatement::starting(&stopped, inputs, now, assessment.direction(ACTIVE));
+    }
     let has_begun = |id: &RegionId| {
         let may_have_traffic = match situation[*id].traffic {
             Traffic::Here => situation[ACTIVE].database != Database::Writable,
@@ -98,8 +111,11 @@ fn choose_run(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Opti
         is_target || may_have_traffic || situation[*id].database.takes_writes()
     };
     let fencing = || fencing_move(inputs, now, &assessment.directions).map(|(direction, _)| direction);
-    let missing =
-        if situation[ACTIVE].database == Database::Writable { EffectKind::Route } else { EffectKind::Promote };
+    let missing = if matches!(situation[ACTIVE].database, Database::Writable | Database::Absent) {
+        EffectKind::Route
+    } else {
+        EffectKind::Promote
+    };
     match situation.others().find(has_begun).map(|id| assessment.direction(id)).or_else(fencing) {
         Some(direction) => Reinstatement::back_from(inputs, now, direction),
         None => Reinstatement::only(missing, inputs, now, assessment.direction(ACTIVE)),
@@ -130,11 +146,13 @@ fn require_accepted_loss(
 #[derive(Default)]
 pub(crate) struct Order {
     pub(crate) replaced: Option<RunId>,
+    /// The move that is carrying out the order already.
+    pub(crate) under_way: Option<RunId>,
     /// The probes of the databases that the service goes without.
     pub(crate) missing: Vec<ProbeName>,
 }
 
-/// Checks the choice of the direction's `to`. A move that is on its way there is not replaced.
+/// Checks the choice of the direction's `to`. A move there is replaced unless it advances with the present steps.
 pub(crate) fn check_order(
     inputs: Inputs<'_>,
     now: Now,
@@ -153,27 +171,84 @@ pub(crate) fn check_order(
         let command = failover_command(inputs, now, &assessment, region);
         return Err(Refusal::new(MoveRefusal::DatabaseDown { probe, to: name, command }));
     }
-    let is_on_its_way = situation.current_move().is_some_and(|current| {
+    let run = inputs.ledger.active_run_of(service);
+    let is_on_its_way = situation.current_move().zip(run).is_some_and(|(current, run)| {
         let is_failover = matches!(current.kind, MoveKind::Failover | MoveKind::Ordered);
         current.to == region
-            && (current.stage >= MoveStage::Promoted || (is_failover && current.pace == Pace::Advancing))
+            && current.pace == Pace::Advancing
+            && (is_failover || current.stage >= MoveStage::Promoted)
+            && run.abort.is_none()
+            && !has_outdated_step(inputs.settings, run)
     });
-    let replaced = inputs
-        .ledger
-        .active_run_of(service)
-        .filter(|_| !is_on_its_way && !is_caused(Harm::OperatorIgnored))
-        .map(|run| run.id.clone());
-    Ok(Order { replaced, missing })
+    let run = run.filter(|_| !is_caused(Harm::OperatorIgnored)).map(|run| run.id.clone());
+    let (under_way, replaced) = if is_on_its_way { (run, None) } else { (None, run) };
+    Ok(Order { replaced, under_way, missing })
 }
 
-/// Ends a run, so that the one for the chosen region can start.
-pub(crate) fn replace_run(
+/// True if the configuration has changed a step that the run has yet to finish.
+fn has_outdated_step(settings: &Settings, run: &RunLedger) -> bool {
+    let Some(present) = bind_plan(settings, Some(&run.plan.name), &Arguments::new()) else { return true };
+    let open = run.step_indexes().filter(|index| !run.steps[*index].is_finished()).map(|index| &run.plan.steps[index]);
+    open.filter(|step| !is_router_check(step))
+        .any(|step| present.step(&step.name).is_none_or(|new| new.work != step.work))
+}
+
+/// Returns the same direction of the service that leads the unit's move, if this one only accompanies it.
+pub(crate) fn leading_direction<'a>(
+    settings: &'a Settings,
+    inputs: Inputs<'_>,
+    own: Direction<'a>,
+) -> Option<Direction<'a>> {
+    let lead =
+        inputs.ledger.lead_of(inputs.ledger.active_run_of(own.service())?).filter(|lead| lead.ended.is_none())?;
+    own.moving_along(settings, inputs).into_iter().find(|other| *other.service() == lead.service)
+}
+
+/// If the unit has left the region that `first` leaves, ends the service's own run and returns the unit's way back.
+pub(crate) fn way_back_of_unit<'a>(
+    cx: &mut RunContext<'a>,
+    now: Now,
+    by: &str,
+    first: Direction<'a>,
+) -> Result<Option<Direction<'a>>, Refusal> {
+    let mut directions = active_directions(cx.settings, cx.inputs(), first.service()).into_iter();
+    let Some(direction) = directions.find(|own| arrived_member(cx.inputs(), now, *own).is_some()) else {
+        return Ok(None);
+    };
+    if let Some(run) = cx.journal.ledger().active_run_of(first.service()).map(|run| run.id.clone()) {
+        replace_run(cx, now, &run, by, &first.pair.from)?;
+    }
+    join_unit(cx, now, direction);
+    Ok(direction.reversed(cx.settings, cx.inputs()))
+}
+
+/// Like [`replace_run`], for a move along this direction. If the run led there too, its target is not given up.
+pub(crate) fn make_way(
     cx: &mut RunContext<'_>,
     now: Now,
     run: &RunId,
     by: &str,
-    chosen: &RegionName,
+    direction: Direction<'_>,
 ) -> Result<(), Refusal> {
+    let ledger = cx.journal.ledger();
+    let mut kept = Vec::new();
+    for member in direction.moving_along(cx.settings, cx.inputs()).into_iter().chain([direction]) {
+        let Some(own) = member.active_move(ledger).filter(|own| own.may_have_promoted()) else { continue };
+        // It must end at once, or its target would be fenced before the command is repeated.
+        if own.steps.iter().any(|step| step.state == StepState::Intended) {
+            return Err(Refusal::new(MoveRefusal::ReplacedRunInCall { run }));
+        }
+        kept.push((member, member.pending(ledger).cloned()));
+    }
+    let replaced = replace_run(cx, now, run, by, &direction.pair.to);
+    for (member, pending) in kept {
+        require_recorded(store_pending(&mut cx.decide_context(), now, member, pending))?;
+    }
+    replaced
+}
+
+/// Ends a run, so that the one for the chosen region can start.
+fn replace_run(cx: &mut RunContext<'_>, now: Now, run: &RunId, by: &str, chosen: &RegionName) -> Result<(), Refusal> {
     let reason = RecordText::RegionChosen { by, region: chosen }.to_string();
     dismiss(cx, now, run, AbortCause::Superseded { reason });
     drive(cx, now);

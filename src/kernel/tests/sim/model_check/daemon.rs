@@ -168,6 +168,7 @@ impl Daemon {
             is_late: false,
             answer: self.answer.map_or(Answer::None, |yes| if yes { Answer::Approved } else { Answer::Refused }),
             has_worsened: self.has_worsened && omitted != Some(Omitted::Rule6),
+            repair: None,
         };
         Situation {
             control: Control::Ours,

@@ -1,0 +1,117 @@
+//! Compares the processes, applications and database names of a service with the state that they should be in.
+
+use crate::decide::context::Inputs;
+use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::situation::{Database, Repair, StrayPart, Traffic};
+use crate::decide::policy::effective_mode;
+use crate::decide::regions::stored::{Direction, last_run_end};
+use crate::journal::state::run::RunLedger;
+use crate::model::AdjustmentKind::{Grow, Start, Stop};
+use crate::model::{Adjustment, Health, Mode, MonoTime, Now, RegionName, ServiceName, Symptom, Truth};
+use crate::plan::fall_budget;
+use crate::plan::parts::{AsStandby, Process, stops_application};
+
+/// Returns the change that starts the process in a region.
+pub(crate) fn start_of(process: &Process, region: &RegionName) -> Adjustment {
+    if process.is_active_only { Start } else { Grow }.in_region(region)
+}
+
+/// Returns whether the process has been seen running since this daemon last started or stopped it.
+fn runs(inputs: Inputs<'_>, now: Now, service: &ServiceName, process: &Process, region: &RegionName) -> Truth {
+    let lanes = [start_of(process, region).run_key(service), Stop.in_region(region).run_key(service)];
+    let changed_at = lanes.iter().chain([service]).filter_map(|lane| last_run_end(inputs, now, lane)).max();
+    let probe = process.probes.get(region).and_then(|probe| inputs.monitor.detector(probe));
+    match probe.filter(|probe| probe.has_current_facts(now.mono) && probe.facts_at >= changed_at) {
+        None => Truth::Unknown,
+        Some(probe) if probe.has(Symptom::Stopped) => Truth::False,
+        Some(_) => Truth::True,
+    }
+}
+
+/// Returns the processes that clients need, and that are stopped in the active region. One that runs in one region at a
+/// time is left out while it is seen elsewhere. `directions` are the service's active directions.
+pub(crate) fn stopped_processes<'a>(inputs: Inputs<'a>, now: Now, directions: &[Direction<'_>]) -> Vec<&'a Process> {
+    let Some(first) = directions.first() else { return Vec::new() };
+    let is_stopped = |process: &&Process| {
+        let runs_in = |region| runs(inputs, now, first.service(), process, region);
+        process.serves_clients
+            && runs_in(&first.pair.from) == Truth::False
+            && (!process.is_active_only || directions.iter().all(|other| runs_in(&other.pair.to) != Truth::True))
+    };
+    inputs.decider.parts().of(first.service()).processes.iter().filter(is_stopped).collect()
+}
+
+/// Returns a process that must run in one region at a time, and runs in both of this direction. One that belongs to a
+/// test or to a move by hand is left out.
+pub(crate) fn doubled_process<'a>(inputs: Inputs<'a>, now: Now, direction: Direction<'_>) -> Option<&'a Process> {
+    let (service, pair) = (direction.service(), direction.pair);
+    let process = inputs.decider.parts().of(service).processes.iter().find(|process| {
+        process.is_active_only
+            && [&pair.to, &pair.from].iter().all(|region| runs(inputs, now, service, process, region) == Truth::True)
+    })?;
+    let observed = Observed::new(inputs, now, direction);
+    let is_unused = !observed.target().takes_writes()
+        && matches!(observed.traffic(&pair.to), Traffic::Elsewhere | Traffic::Unobserved);
+    is_unused.then_some(process)
+}
+
+/// Returns what may end the outage that began at `since` without a move.
+pub(super) fn repair(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>], since: MonoTime) -> Option<Repair> {
+    let first = directions.first()?;
+    let (service, is_auto) =
+        (first.service(), effective_mode(inputs.settings, inputs.ledger, first.scenario) == Mode::Auto);
+    if directions.iter().any(|direction| Observed::new(inputs, now, *direction).names().is_database_name_astray()) {
+        return Some(Repair { part: StrayPart::DatabaseName, is_automatic: is_auto });
+    }
+    let stopped = stopped_processes(inputs, now, directions);
+    let was_tried = |process: &&Process| {
+        last_run_end(inputs, now, &start_of(process, &first.pair.from).run_key(service)) > Some(since)
+    };
+    if stopped.is_empty() || stopped.iter().any(was_tried) {
+        return None;
+    }
+    let is_alone = |process: &&Process| {
+        let is_clear = |other: &Direction<'_>| {
+            let is_given_up = other.pending(inputs.ledger).is_some_and(|pending| pending.failover.is_some());
+            is_given_up || runs(inputs, now, service, process, &other.pair.to) == Truth::False
+        };
+        !process.is_active_only || directions.iter().all(is_clear)
+    };
+    Some(Repair { part: StrayPart::Process, is_automatic: is_auto && stopped.iter().all(is_alone) })
+}
+
+/// True if the databases in the direction's `from` work, and its application is not meant to: a switchover stops it, or
+/// people have sent its clients to a standby that serves them.
+pub(crate) fn is_application_excused(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    let observed = Observed::new(inputs, now, direction);
+    let is_stopping = |run: &RunLedger| {
+        run.is_planned_switchover()
+            && stops_application(&run.plan)
+            && run.may_have_resized(&Stop.in_region(&direction.pair.from))
+    };
+    (inputs.ledger.active_run_of(direction.service()).is_some_and(is_stopping) || observed.names().is_drained())
+        && (observed.source().can_serve() || (observed.source() == Database::Unknown && !observed.is_source_lost()))
+}
+
+/// True if the application in the direction's `to` should work, and the loss of the active database does not explain
+/// that it fails.
+pub(super) fn has_standby_application_failed(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    let (monitor, observed) = (inputs.monitor, Observed::new(inputs, now, direction));
+    let application = inputs.decider.parts().of(direction.service()).applications.get(&direction.pair.to);
+    let probes = application.into_iter().filter(|own| own.as_standby == AsStandby::Passes).flat_map(|own| &own.probes);
+    probes.filter_map(|probe| monitor.down_since(monitor.index_of(probe)?, now.mono)).any(|since| {
+        observed
+            .sources()
+            .all(|source| !source.is_fenced() && source.last_up > Some(since + fall_budget(&source.settings)))
+    })
+}
+
+/// True if the application in the direction's `to` is down as it should be, in a region that is seen to be there.
+pub(crate) fn is_standby_idle(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    let (service, to) = (direction.service(), &direction.pair.to);
+    let (parts, observed) = (inputs.decider.parts().of(service), Observed::new(inputs, now, direction));
+    parts.applications.get(to).is_some_and(|application| application.as_standby == AsStandby::Fails)
+        && direction.active_move(inputs.ledger).is_none()
+        && (observed.targets().any(|database| database.health() == Some(Health::Up))
+            || parts.processes.iter().any(|process| runs(inputs, now, service, process, to) == Truth::False))
+}

@@ -1,0 +1,69 @@
+//! Tells from the logs of two primaries which of them the clients write to, and which is a copy under test.
+
+use std::time::Duration;
+
+use crate::decide::context::{DecideContext, Inputs};
+use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::writes::STEADY_WRITES;
+use crate::decide::placement::situation::{Database, Traffic};
+use crate::decide::regions::stored::Direction;
+use crate::detect::detector::Detector;
+use crate::model::{Now, Role, Truth};
+
+/// The time without a write after which the active region no longer shows that it has the clients.
+const IDLE_AFTER: Duration = Duration::from_secs(60);
+
+/// True if a database in the direction's `from` has taken writes of late, and since `to` was last a standby.
+pub(crate) fn is_source_in_use(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    Observed::new(inputs, now, direction).pairs().any(|(source, target)| {
+        // The next attempt has found it promoted.
+        let promoted_by =
+            target.replica_at.map(|at| at + target.settings.interval.get()).filter(|_| is_primary(target));
+        let since = [promoted_by, source.last_bad].into_iter().flatten().fold(now.mono.minus(IDLE_AFTER), Ord::max);
+        source.log_history.writes_since(since).0 >= STEADY_WRITES
+    })
+}
+
+fn is_primary(server: &Detector) -> bool {
+    server.role() == Some(Role::Primary)
+}
+
+/// True if a database in the direction's `from` has failed since `to` was last a standby, so that people had a reason
+/// to promote that.
+pub(crate) fn has_source_failed_since_promotion(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    Observed::new(inputs, now, direction)
+        .pairs()
+        .any(|(source, target)| is_primary(target) && source.last_bad > target.replica_at)
+}
+
+/// Records that the direction's `to` is a copy under test: no name leads there, and the active region has stayed
+/// healthy and taken writes. Nothing shows that any more once the active region is lost.
+pub(crate) fn track_test_copy(cx: &mut DecideContext<'_>, now: Now, direction: Direction<'_>) {
+    let (inputs, region) = (cx.inputs(), &direction.pair.to);
+    let observed = Observed::new(inputs, now, direction);
+    let is_stale = direction.pending(inputs.ledger).is_some_and(|pending| pending.is_stale);
+    let is_healthy = || {
+        observed.source() == Database::Writable
+            && inputs.monitor.outage(&direction.scenario.when, now.mono).truth == Truth::False
+    };
+    if direction.is_test_copy(inputs.ledger) {
+        // People may have pointed the application to it since.
+        let has_writers_alone = observed.pairs().all(|(source, target)| {
+            source.log_history.last_write().is_some_and(|at| target.log_history.last_write() > Some(at + IDLE_AFTER))
+        });
+        let is_over =
+            observed.target() == Database::Standby || is_stale || direction.active_move(inputs.ledger).is_some();
+        if is_over || observed.traffic(region) == Traffic::Here || (has_writers_alone && is_healthy()) {
+            direction.update_roles(cx, now, |roles| roles.test_copies.retain(|other| other != region));
+        }
+    } else if observed.target() == Database::Writable
+        && !is_stale
+        && is_healthy()
+        && direction.active_run(inputs.ledger).is_none()
+        && (observed.traffic(&direction.pair.from), observed.traffic(region)) == (Traffic::Here, Traffic::Elsewhere)
+        && !has_source_failed_since_promotion(inputs, now, direction)
+        && is_source_in_use(inputs, now, direction)
+    {
+        direction.update_roles(cx, now, |roles| roles.test_copies.extend([region.clone()]));
+    }
+}
