@@ -45,6 +45,7 @@ const READERS: [(&str, &[&str]); 7] = [
             "model::settings::sort_key",
             "model::token",
             "plan::layout::is_in",
+            "plan::parts::new",
             "report::protection::is_alert_open",
             "report::readiness::dependency_proof::is_in_regions",
             "run::parameters::is_within",
@@ -71,7 +72,12 @@ const READERS: [(&str, &[&str]); 7] = [
     ),
     (
         "a view or a sentence, only to word another one",
-        &["model::settings::is_generated", "report::incident::summary", "report::view::stopped"],
+        &[
+            "model::settings::is_generated",
+            "report::incident::summary",
+            "report::view::probe::health_for_its_role",
+            "report::view::stopped",
+        ],
     ),
     ("the JSON of an effect, to compare it with a recording", &["engine::recording::replay::remove_prose"]),
 ];
