@@ -4,6 +4,7 @@
 //! successes conclude Up again. An Unknown observation counts as neither.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -138,6 +139,9 @@ pub(crate) struct Detector {
     /// Primary only: the last time that it went backwards.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) setback: Option<Box<Setback>>,
+    /// Primary only: the period in which an earlier process saw it down.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) earlier_downtime: Option<Box<Range<MonoTime>>>,
     /// Primary only: true if it refused writes already before the restart that has left it held.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) was_fenced_before_hold: bool,
@@ -199,6 +203,7 @@ impl Detector {
             replica_at: None,
             streamed_at: None,
             setback: None,
+            earlier_downtime: None,
             was_fenced_before_hold: false,
             follower: None,
             source: None,

@@ -100,7 +100,7 @@ pub(crate) fn renew_replication(cx: &mut DecideContext<'_>, now: Now) {
 /// Restores the replication evidence of the open incidents.
 ///
 /// The lag is counted from its measurement until this process first observes the primary, as if the primary had
-/// accepted writes whenever it was not seen to be down.
+/// accepted writes throughout. For a service with `regions`, the time for which it was seen to be down is left out.
 /// Under synchronous commit, the standby has every acknowledged write.
 pub(crate) fn restore_replication(cx: &mut DecideContext<'_>, now: Now) {
     let settings = cx.settings;
@@ -110,12 +110,8 @@ pub(crate) fn restore_replication(cx: &mut DecideContext<'_>, now: Now) {
         let is_recent =
             |recorded_at: WallTime| recorded_at <= now.wall && now.wall.since(recorded_at) <= MAX_EVIDENCE_AGE;
         let Some(incident) = incident.filter(|incident| is_recent(recorded_at(incident))) else { continue };
-        for mut evidence in incident.replication.clone() {
-            // Measurements that are later by this much leave it out of the loss.
-            let seen_down = evidence.down_since.map(|since| recorded_at(incident).since(since)).unwrap_or_default();
-            evidence.primary_up = evidence.primary_up.map(|at| at + seen_down);
-            evidence.lag = evidence.lag.map(|(at, lag)| (at + seen_down, lag));
-            cx.monitor.restore_pair(now, scenario, &evidence);
+        for evidence in incident.replication.clone() {
+            cx.monitor.restore_pair(now, scenario, &evidence, recorded_at(incident));
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::predicted_loss::LastWrites;
-use crate::model::{ExpectedState, Now, ProbeName, ReplicationEvidence, ScenarioSettings};
+use crate::model::{ExpectedState, Now, ProbeName, ReplicationEvidence, ScenarioSettings, WallTime};
 
 impl Monitor {
     /// Returns the current evidence for each pair.
@@ -41,7 +41,13 @@ impl Monitor {
         }
     }
 
-    pub(crate) fn restore_pair(&mut self, now: Now, scenario: &ScenarioSettings, evidence: &ReplicationEvidence) {
+    pub(crate) fn restore_pair(
+        &mut self,
+        now: Now,
+        scenario: &ScenarioSettings,
+        evidence: &ReplicationEvidence,
+        recorded_at: WallTime,
+    ) {
         let Some(pair) = scenario.replication.iter().find(|pair| pair.standby == evidence.standby) else { return };
         let primaries: Vec<ProbeName> = match &pair.primary {
             Some(primary) => vec![primary.clone()],
@@ -61,6 +67,12 @@ impl Monitor {
                 && self.detectors[*index].last_up.is_none()
             {
                 self.detectors[*index].restore_last_up(now.mono_of(at).min(now.mono));
+                if let Some(since) = evidence.down_since
+                    && scenario.regions.is_some()
+                {
+                    self.detectors[*index].earlier_downtime =
+                        Some(Box::new(now.mono_of(since)..now.mono_of(recorded_at)));
+                }
             }
             if evidence.synchronous && evidence.down_since.is_some() {
                 self.detectors[*index].restore_waits_for(now.mono, &evidence.standby);

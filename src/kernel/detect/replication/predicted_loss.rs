@@ -173,7 +173,11 @@ impl Monitor {
         Ok(match fenced.and_then(|primary| primary.log_history.last_write()) {
             Some(last_write) => lag.time.saturating_sub(at.since(last_write)),
             None => {
-                let predicted = lag.time + writes.ended_at.unwrap_or(now).since(at);
+                let end = writes.ended_at.unwrap_or(now);
+                let downtime = self.primary_of(scenario, pair).and_then(|primary| primary.earlier_downtime.as_deref());
+                let without_writes =
+                    downtime.map_or(Duration::ZERO, |down| down.end.min(end).since(down.start.max(at)));
+                let predicted = lag.time + end.since(at).saturating_sub(without_writes);
                 predicted.max(unseen::loss(self, pair, at.minus(lag.time), now))
             }
         })
