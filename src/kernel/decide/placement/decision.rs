@@ -497,9 +497,17 @@ fn conflict(situation: &Situation, id: RegionId, action: Action) -> Option<Confl
             active.database == Database::Fenced || (current.has_stopped_workloads && active.database.can_serve());
         return (is_stuck && needs_operator && is_cut_off).then_some(Conflict::MoveIsStuck);
     }
+    let is_refused = situation.outage.is_some_and(|outage| outage.answer == Answer::Refused);
     match (active.database, region.database) {
         _ if region.data == Data::Fuller => Some(Conflict::ActiveLostData),
         _ if action == Action::RestoreTraffic && region.traffic == Traffic::Here => Some(Conflict::TrafficAtStandby),
+        // Who refused the failover did so while the active region had its clients.
+        _ if is_refused
+            && (active.traffic, region.traffic) == (Traffic::Elsewhere, Traffic::Here)
+            && is_traffic_astray(situation) =>
+        {
+            Some(Conflict::TrafficAtStandby)
+        }
         // The incident has paged.
         _ if situation.outage.is_some() => None,
         (Database::Standby | Database::WritableStandby, _) => Some(Conflict::ActiveIsStandby),

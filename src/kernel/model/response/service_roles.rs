@@ -45,7 +45,7 @@ pub struct ServiceRoles {
     /// The regions that have data which the active region has lost.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) fuller_copies: BTreeSet<RegionName>,
-    /// The regions that were promoted beside a healthy active region, and to which no name has led since.
+    /// The regions that were promoted beside an active region in use, and to which no name has led since.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) test_copies: BTreeSet<RegionName>,
     /// The identities of the service's database clusters, for those that have one.

@@ -26,9 +26,11 @@ fn awaits_person(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, inciden
     }
     is_refused(inputs.ledger, incident)
         || incident.is_asked_despite_restraint()
-        || inputs.ledger.active_run_of(direction.service()).is_some_and(RunLedger::is_reprotect_by_operator)
         || match &incident.policy_decision {
             Some(PolicyDecision::Hold(Hold::AlreadyRun { .. })) => true,
+            Some(PolicyDecision::Hold(Hold::RunActive { run })) => {
+                inputs.ledger.runs.get(run).is_some_and(RunLedger::is_reprotect_by_operator)
+            }
             Some(PolicyDecision::Hold(reason)) => reason.pages(),
             Some(PolicyDecision::AskApproval { .. } | PolicyDecision::Alert) => true,
             Some(PolicyDecision::Act) | None => false,

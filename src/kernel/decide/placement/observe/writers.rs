@@ -36,29 +36,27 @@ pub(crate) fn has_source_failed_since_promotion(inputs: Inputs<'_>, now: Now, di
         .any(|(source, target)| is_primary(target) && source.last_bad > target.replica_at)
 }
 
-/// Records that the direction's `to` is a copy under test: no name leads there, and the active region has stayed
-/// healthy and taken writes. Nothing shows that any more once the active region is lost.
+/// Records that the direction's `to` is a copy under test: no name leads there, and the active database has gone on
+/// taking writes, whatever its health page says. Nothing shows that any more once the active region is lost.
 pub(crate) fn track_test_copy(cx: &mut DecideContext<'_>, now: Now, direction: Direction<'_>) {
     let (inputs, region) = (cx.inputs(), &direction.pair.to);
     let observed = Observed::new(inputs, now, direction);
     let is_stale = direction.pending(inputs.ledger).is_some_and(|pending| pending.is_stale);
-    let is_healthy = || {
-        observed.source() == Database::Writable
-            && inputs.monitor.outage(&direction.scenario.when, now.mono).truth == Truth::False
-    };
     if direction.is_test_copy(inputs.ledger) {
         // People may have pointed the application to it since.
         let has_writers_alone = observed.pairs().all(|(source, target)| {
             source.log_history.last_write().is_some_and(|at| target.log_history.last_write() > Some(at + IDLE_AFTER))
         });
+        let is_healthy = observed.source() == Database::Writable
+            && inputs.monitor.outage(&direction.scenario.when, now.mono).truth == Truth::False;
         let is_over =
             observed.target() == Database::Standby || is_stale || direction.active_move(inputs.ledger).is_some();
-        if is_over || observed.traffic(region) == Traffic::Here || (has_writers_alone && is_healthy()) {
+        if is_over || observed.traffic(region) == Traffic::Here || (has_writers_alone && is_healthy) {
             direction.update_roles(cx, now, |roles| roles.test_copies.retain(|other| other != region));
         }
     } else if observed.target() == Database::Writable
         && !is_stale
-        && is_healthy()
+        && observed.source() == Database::Writable
         && direction.active_run(inputs.ledger).is_none()
         && (observed.traffic(&direction.pair.from), observed.traffic(region)) == (Traffic::Here, Traffic::Elsewhere)
         && !has_source_failed_since_promotion(inputs, now, direction)
