@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::decide::approval::pending::{DueRequest, PendingCommand};
-use crate::decide::placement::members::MembersCache;
+use crate::decide::placement::decided::DecidedUnits;
 use crate::decide::state::ScenarioState;
 use crate::journal::state::ledger::Ledger;
 use crate::model::indexes::ScenarioIndex;
@@ -49,7 +49,7 @@ pub(crate) struct Decider {
     directions: HashMap<ServiceName, Vec<ScenarioIndex>>,
     parts: Parts,
     units: Units,
-    pub(super) members: RefCell<MembersCache>,
+    pub(super) decided: RefCell<DecidedUnits>,
     /// True if a service has `after`.
     pub(super) has_dependencies: bool,
     /// The results of `time_for_dependents`, and the time for which they were computed.
@@ -75,7 +75,7 @@ impl Decider {
             directions: index_directions(&settings),
             parts: Parts::new(&settings),
             units: Units::default(),
-            members: RefCell::default(),
+            decided: RefCell::default(),
             has_dependencies: has_dependencies(&settings),
             times_for_dependents: RefCell::default(),
             have_roles_changed: false,
@@ -160,7 +160,7 @@ impl Decider {
 
     /// Drops what was derived from many services at once, because an observation or the journal may have changed.
     pub(crate) fn invalidate_caches(&mut self) {
-        self.members.get_mut().clear();
+        self.decided.get_mut().clear();
         self.times_for_dependents.take();
     }
 

@@ -14,10 +14,10 @@ use crate::decide::guards::guard::GuardContext;
 use crate::decide::guards::target::{StandbyApplication, lacks_only_application, target_guards_with};
 use crate::decide::outlook::predict_outlook;
 use crate::decide::placement::advice::{advise, cost_of, with_other_choices};
+use crate::decide::placement::member::{ACTIVE, Database, Replication, Writes};
 use crate::decide::placement::observe::assess;
 use crate::decide::placement::observe::fault::unproven_benefit;
 use crate::decide::placement::observe::servers::Observed;
-use crate::decide::placement::situation::{ACTIVE, Database, Replication, Writes};
 use crate::decide::policy::{effective_mode, plan_duration};
 use crate::decide::regions::source::check_overwrite;
 use crate::decide::regions::stored::Direction;
@@ -204,8 +204,8 @@ fn warn_of_rpo(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, id: &
 /// Suggests the reprotect after which the service can move with all its writes, if only its application has failed.
 fn suggest_rejoin(inputs: Inputs<'_>, now: Now, service: &ServiceName) -> Option<Suggestion> {
     let assessment = assess(inputs.settings, inputs, now, service)?;
-    assessment.situation.others().find_map(|id| {
-        let (direction, region) = (assessment.direction(id), assessment.situation[id]);
+    assessment.member.others().find_map(|id| {
+        let (direction, region) = (assessment.direction(id), assessment.member[id]);
         let plan = inputs.settings.plan(direction.pair.reprotect.as_ref()?)?;
         let is_possible = matches!(region.database, Database::Fenced | Database::Writable | Database::Standby)
             && region.replication == Replication::None

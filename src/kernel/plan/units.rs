@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use crate::model::execution::touch::Touch;
-use crate::model::{ActionSpec, EffectKind, OnNoAnswer, Parameter, ServiceName, Settings};
+use crate::model::{ActionSpec, EffectKind, OnNoAnswer, Parameter, RegionName, ServiceName, Settings};
 use crate::plan::moves::moves;
 
 /// The groups of services with `regions` whose failovers promote the same server or change the same record, directly or
@@ -13,6 +13,11 @@ use crate::plan::moves::moves;
 pub struct Units {
     groups: Vec<Vec<ServiceName>>,
     members: HashMap<ServiceName, Member>,
+    /// Both are sorted.
+    regions: Vec<RegionName>,
+    servers: Vec<Touch>,
+    /// The services that use each server which all of them call optional.
+    optional_users: BTreeMap<Touch, BTreeSet<ServiceName>>,
 }
 
 #[derive(Debug)]
@@ -29,9 +34,11 @@ impl Units {
         let mut servers: BTreeMap<&ServiceName, BTreeSet<Touch>> = BTreeMap::new();
         let mut records: BTreeMap<&ServiceName, BTreeSet<Touch>> = BTreeMap::new();
         let mut users: BTreeMap<Touch, Vec<&ServiceName>> = BTreeMap::new();
-        let mut with_return_probe = BTreeSet::new();
+        let mut optional_users: BTreeMap<Touch, BTreeSet<&ServiceName>> = BTreeMap::new();
+        let (mut with_return_probe, mut regions) = (BTreeSet::new(), BTreeSet::new());
         for scenario in &settings.scenarios {
             let Some(pair) = &scenario.regions else { continue };
+            regions.extend([&pair.from, &pair.to]);
             let Some(plan) = scenario.plan.as_ref().and_then(|plan| settings.plan(plan)) else { continue };
             let promotions = moves(plan).filter(|spec| spec.effect == EffectKind::Promote);
             for server in promotions.flat_map(|spec| touches(spec, &plan.parameters)) {
@@ -39,10 +46,13 @@ impl Units {
                 servers.entry(&scenario.service).or_default().insert(server);
             }
             let routes = moves(plan).filter(|spec| spec.effect == EffectKind::Route);
-            // No guard watches an optional database, so it ties services together only as a record does.
             let optional = plan.steps.iter().filter(|step| step.terms.is_of_optional_part());
-            let optional = optional.filter_map(|step| step.work.action());
-            for record in routes.chain(optional).flat_map(|spec| touches(spec, &plan.parameters)) {
+            for server in
+                optional.filter_map(|step| step.work.action()).flat_map(|spec| touches(spec, &plan.parameters))
+            {
+                optional_users.entry(server).or_default().insert(&scenario.service);
+            }
+            for record in routes.flat_map(|spec| touches(spec, &plan.parameters)) {
                 users.entry(record.clone()).or_default().push(&scenario.service);
                 records.entry(&scenario.service).or_default().insert(record);
                 servers.entry(&scenario.service).or_default();
@@ -51,7 +61,23 @@ impl Units {
                 with_return_probe.insert(&scenario.service);
             }
         }
-        let mut shared = Self::default();
+        let mut shared = Self {
+            regions: regions.into_iter().cloned().collect(),
+            servers: BTreeSet::from_iter(servers.values().flatten()).into_iter().cloned().collect(),
+            ..Self::default()
+        };
+        for (server, services) in optional_users {
+            let Some(users) = users.get_mut(&server) else {
+                shared.optional_users.insert(server, services.into_iter().cloned().collect());
+                continue;
+            };
+            // Another service needs it. No guard of these watches it, so it ties them only as a record does.
+            for service in services {
+                users.push(service);
+                records.entry(service).or_default().insert(server.clone());
+                servers.entry(service).or_default();
+            }
+        }
         while let Some(&first) = servers.keys().next() {
             let (mut found, mut open) = (Vec::new(), vec![first]);
             while let Some(service) = open.pop() {
@@ -110,6 +136,21 @@ impl Units {
     /// Returns the group of a service, including itself, or nothing if it shares nothing.
     pub(crate) fn group_of(&self, service: &ServiceName) -> &[ServiceName] {
         self.members.get(service).map_or(&[], |member| &self.groups[member.group])
+    }
+
+    /// Returns a number that is the same for all services.
+    pub(crate) fn region_number(&self, region: &RegionName) -> Option<usize> {
+        self.regions.binary_search(region).ok()
+    }
+
+    /// The same for the database servers of a service that is in a group.
+    pub(crate) fn server_numbers(&self, service: &ServiceName) -> impl Iterator<Item = usize> {
+        let own = self.members.get(service).into_iter().flat_map(|member| &member.servers);
+        own.filter_map(|server| self.servers.binary_search(server).ok())
+    }
+
+    pub(crate) fn optional_users(&self, server: &Touch) -> impl Iterator<Item = &ServiceName> + use<'_> {
+        self.optional_users.get(server).into_iter().flatten()
     }
 
     pub(crate) fn is_same_group(&self, service: &ServiceName, other: &ServiceName) -> bool {

@@ -92,7 +92,7 @@ impl fmt::Display for MemberObstacle<'_> {
 /// Why the target of a move is not fit for another service of the unit.
 #[derive(Clone, Debug)]
 pub(crate) enum Unfitness {
-    NoSuchRegion(RegionName),
+    CannotRunIn(RegionName),
     RunsIn(RegionName),
     Held(Hold),
 }
@@ -100,7 +100,7 @@ pub(crate) enum Unfitness {
 impl fmt::Display for Unfitness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NoSuchRegion(region) => write!(f, "it cannot run in {region}"),
+            Self::CannotRunIn(region) => write!(f, "it cannot run in {region}"),
             Self::RunsIn(region) => write!(f, "it already runs in {region}"),
             Self::Held(hold) => hold.fmt(f),
         }

@@ -54,6 +54,8 @@ pub(crate) enum Skip<'a> {
     /// A step of a drill's cleanup names a server that no longer has its role.
     CleanupOfWrongServer(&'a WrongServer),
     Deferred,
+    /// Its database is optional, and stays with this service.
+    UsedByOther(ServiceName),
     OtherKindOfRun {
         only_in: RunKind,
         kind: RunKind,
@@ -72,6 +74,9 @@ impl fmt::Display for Skip<'_> {
         match self {
             Self::LeftOutOfDrill => f.write_str("the drill: it is in `skip`"),
             Self::CleanupOfWrongServer(wrong) => write!(f, "the drill: {wrong}"),
+            Self::UsedByOther(user) => {
+                write!(f, "the plan: {user} uses the same database, which moves once both allow it")
+            }
             Self::Deferred => f.write_str("the plan: it gets a run of its own, once clients have moved"),
             Self::OtherKindOfRun { only_in, kind } => {
                 write!(f, "the plan: it is for {only_in} runs, and this one is {kind}")

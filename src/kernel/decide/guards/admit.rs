@@ -1,21 +1,25 @@
 //! The one gate before every run. A plan starts only with the [`Admitted`] that [`admit`] returns.
 
+use std::cell::LazyCell;
+
 use crate::decide::context::Inputs;
+use crate::decide::guards::choice::{member_veto, stranded_hold};
 use crate::decide::guards::evaluate::{base_guards, control_guard, maintenance_guard, standalone_guard};
 use crate::decide::guards::guard::GuardContext;
-use crate::decide::guards::target::{StandbyApplication, data_loss_hold, target_guards_with};
-use crate::decide::guards::unit::{busy_member_hold, member_loss_hold, reserved_member_hold, stranded_member_hold};
+use crate::decide::guards::target::{StandbyApplication, data_loss_hold, member_loss_hold, target_guards_with};
 use crate::decide::maintenance::blocking_window;
 use crate::decide::new_side::is_dormant;
 use crate::decide::placement::observe::control::{can_adopt, is_other_daemon_alive, unknown_epoch};
 use crate::decide::placement::observe::fences::is_target_cut_off;
+use crate::decide::placement::observe::{assess, unit_key};
 use crate::decide::policy::effective_mode;
-use crate::decide::regions::stored::Direction;
+use crate::decide::regions::stored::{Direction, active_directions, open_incident};
 use crate::event::{Refusal, RefusalCode, refuse};
 use crate::model::response::guard_name::GuardName;
 use crate::model::response::service_roles::Consent;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{Hold, HumanDuration, Mode, Now, Purpose, Requester, RunId, ScenarioSettings};
+use crate::wording::guards::MemberObstacle;
 pub(crate) use crate::wording::guards::NotAdmitted;
 
 /// The occasion for a run.
@@ -137,7 +141,7 @@ impl Admitted {
         self.leads() || self.0 == Occasion::UnitMoves
     }
 
-    /// True if the other services of the unit accompany the run.
+    /// True if the other services of the unit take part in the run.
     pub(crate) fn leads(&self) -> bool {
         self.0.checks().contains(&Check::Unit)
     }
@@ -185,19 +189,45 @@ pub(crate) fn admit(inputs: Inputs<'_>, now: Now, request: Request<'_>) -> Resul
                 };
                 data_loss_hold(inputs.monitor, scenario, now.mono, allowed).or_else(of_members)
             }
-            Check::Unit => direction.and_then(|direction| {
-                // An operator's command overrules windows and denials.
-                let heeds_people = occasion.checks().contains(&Check::Window);
-                busy_member_hold(inputs, now, direction, request.despite)
-                    .or_else(|| if heeds_people { reserved_member_hold(inputs, direction) } else { None })
-                    .or_else(|| stranded_member_hold(inputs, now, direction))
-            }),
+            Check::Unit => direction.and_then(|direction| unit_hold(inputs, now, direction, request)),
         };
         if let Some(reason) = hold {
             return Err(NotAdmitted::Hold(reason));
         }
     }
     Ok(Admitted(occasion))
+}
+
+/// Returns what keeps another member from moving too. Runs and answers are read from the journal, because they may be
+/// newer than the unit's situation.
+fn unit_hold(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, request: Request<'_>) -> Option<Hold> {
+    unit_key(inputs, direction)?;
+    let (ledger, assessment) = (inputs.ledger, assess(inputs.settings, inputs, now, direction.service())?);
+    let others = || assessment.unit.ids.iter().filter(|(other, _)| *other != direction.service());
+    let working = LazyCell::new(|| assessment.unit.situation.working());
+    let busy = others().find_map(|(service, id)| {
+        // A run of the replaced move ends with it.
+        let is_replaced = |run| ledger.lead_of(run).is_some_and(|lead| Some(&lead.id) == request.despite);
+        let run = ledger.active_run_of(service).filter(|run| !is_replaced(run))?;
+        let directions = active_directions(inputs.settings, inputs, service);
+        if run.is_reinstatement() || directions.iter().any(|own| own.active_move(ledger).is_some()) {
+            return Some(Hold::RunActive { run: run.id.clone() });
+        }
+        working[id.0].then(|| member_veto(inputs, direction, service, MemberObstacle::RunActive(&run.id)))
+    });
+    let reserved = |(service, _)| {
+        let directions = active_directions(inputs.settings, inputs, service);
+        let own = directions.iter().find(|own| own.pair.to == direction.pair.to)?;
+        if let Some(window) = blocking_window(inputs, own.scenario) {
+            return Some(member_veto(inputs, direction, service, MemberObstacle::Maintenance(window)));
+        }
+        let denial = open_incident(inputs, &directions)?.1.answered.as_ref().filter(|answer| !answer.approved)?;
+        Some(member_veto(inputs, direction, service, MemberObstacle::Denied { by: &denial.by }))
+    };
+    // An operator's command overrules windows and denials.
+    let heeds_people = request.occasion.checks().contains(&Check::Window);
+    busy.or_else(|| if heeds_people { others().find_map(reserved) } else { None })
+        .or_else(|| stranded_hold(inputs, now, &assessment, direction))
 }
 
 /// True for a follow-up of a move that a person has ordered, and that has ended within the open window.

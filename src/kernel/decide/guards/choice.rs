@@ -3,18 +3,20 @@
 use crate::decide::approval::authorization::current_authorization;
 use crate::decide::context::Inputs;
 use crate::decide::guards::guard::{Guard, GuardContext};
-use crate::decide::guards::unit::{member_loss_hold, stranded_member_hold};
+use crate::decide::guards::target::{StandbyApplication, fitness_guards, member_loss_hold};
 use crate::decide::placement::amount::Amount;
-use crate::decide::placement::decision::{Objection, failover_objection, has_cheaper_remedy};
+use crate::decide::placement::choices::Stranded;
+use crate::decide::placement::decision::{Objection, failover_objection};
+use crate::decide::placement::duties::has_cheaper_remedy;
+use crate::decide::placement::member::ACTIVE;
 use crate::decide::placement::observe::servers::foreign_record;
 use crate::decide::placement::observe::{Assessment, assess};
-use crate::decide::placement::situation::ACTIVE;
 use crate::decide::policy::time_to_decide;
-use crate::decide::regions::stored::Direction;
+use crate::decide::regions::stored::{Direction, active_directions};
 use crate::model::indexes::ScenarioIndex;
 use crate::model::response::guard_name::GuardName;
-use crate::model::{Hold, HumanDuration, Now};
-use crate::wording::guards::{Veto, WritesElsewhere};
+use crate::model::{Hold, HumanDuration, Now, ServiceName};
+use crate::wording::guards::{MemberObstacle, Unfitness, Veto, WritesElsewhere};
 
 /// Returns a blocking guard if there is an objection. Otherwise the guard is not listed.
 pub(crate) fn choice_guard(cx: GuardContext<'_>, index: ScenarioIndex) -> Option<Guard> {
@@ -23,7 +25,7 @@ pub(crate) fn choice_guard(cx: GuardContext<'_>, index: ScenarioIndex) -> Option
     let assessment = assess(inputs.settings, inputs, now, &scenario.service)?;
     assessment.target_of(direction)?;
     let allowed = current_authorization(inputs, now, scenario, incident).and_then(|given| given.allow_data_loss);
-    if has_cheaper_remedy(&assessment.situation) {
+    if has_cheaper_remedy(&assessment.member, &assessment.ruling) {
         let remaining = time_to_decide(inputs, now, scenario, incident);
         let until = now.wall + remaining;
         return Some(Guard::timed(GuardName::Choice, now.mono, Some(now.mono + remaining), || Hold::Confirming {
@@ -42,7 +44,7 @@ pub(crate) fn objection_hold(
     allowed: Option<HumanDuration>,
 ) -> Option<Hold> {
     let (active, to) = (assessment.name(ACTIVE), assessment.target_of(direction)?);
-    Some(match failover_objection(&assessment.situation, to)? {
+    Some(match failover_objection(&assessment.member, assessment.ruling.choice(to))? {
         Objection::RouterFails => Veto::RouterFails { active }.into(),
         Objection::RecordLeadsElsewhere => {
             Hold::Vetoed { condition: foreign_record(inputs, now, direction)?.to_string() }
@@ -56,7 +58,39 @@ pub(crate) fn objection_hold(
             let standby = &direction.scenario.replication.first()?.standby;
             WritesElsewhere { standby, region: assessment.name(region), is_certain: amount != Amount::Unknown }.into()
         }
-        Objection::StrandsMember => stranded_member_hold(inputs, now, direction)?,
+        Objection::StrandsMember => stranded_hold(inputs, now, assessment, direction)?,
         Objection::WritesOfMember => member_loss_hold(inputs, now, direction, allowed)?,
     })
+}
+
+/// Returns the hold that names the service which a move in this direction would strand.
+pub(super) fn stranded_hold(
+    inputs: Inputs<'_>,
+    now: Now,
+    assessment: &Assessment<'_>,
+    direction: Direction<'_>,
+) -> Option<Hold> {
+    let (unit, to) = (&assessment.unit, &direction.pair.to);
+    let (service, reason) = match assessment.ruling.choice(assessment.target_of(direction)?).stranded? {
+        Stranded::Apart => unit.apart.as_ref().map(|(service, home)| (service, Unfitness::RunsIn(home.clone())))?,
+        Stranded::Member(id) => {
+            let (service, _) = unit.ids.iter().find(|(_, own)| **own == id)?;
+            let own = active_directions(inputs.settings, inputs, service).into_iter().find(|own| own.pair.to == *to);
+            let cx = own.map(|own| GuardContext { inputs, now, scenario: own.scenario, incident: None });
+            let mut guards = cx.into_iter().flat_map(|cx| fitness_guards(cx, true, StandbyApplication::Required));
+            let hold = guards.find_map(|guard| guard.hold_reason);
+            (service, hold.map_or_else(|| Unfitness::CannotRunIn(to.clone()), Unfitness::Held))
+        }
+    };
+    Some(member_veto(inputs, direction, service, MemberObstacle::Unfit(&reason)))
+}
+
+pub(super) fn member_veto(
+    inputs: Inputs<'_>,
+    direction: Direction<'_>,
+    member: &ServiceName,
+    obstacle: MemberObstacle<'_>,
+) -> Hold {
+    let shared = inputs.decider.units().what_is_shared(direction.service(), member);
+    Veto::Member { member, shared, obstacle }.into()
 }

@@ -8,4 +8,3 @@ pub(crate) mod evaluate;
 pub(crate) mod guard;
 pub(crate) mod limits;
 pub(crate) mod target;
-pub(crate) mod unit;

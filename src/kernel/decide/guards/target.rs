@@ -1,12 +1,14 @@
 //! The guards on the side that a service would move to: its health and the data that it lacks.
 
 use crate::decide::approval::authorization::{current_authorization, is_approved_alone};
+use crate::decide::context::Inputs;
 use crate::decide::guards::guard::{Guard, GuardContext};
+use crate::decide::regions::stored::Direction;
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::lineage::UnknownLoss;
 use crate::model::response::guard_name::GuardName;
 use crate::model::sabotage::{Harm, Sabotage, is_broken, is_caused};
-use crate::model::{Condition, Hold, HumanDuration, LossShown, MonoTime, ScenarioSettings, Truth};
+use crate::model::{Condition, Hold, HumanDuration, LossShown, MonoTime, Now, ScenarioSettings, Truth};
 use crate::plan::application::required_application;
 
 /// Checks that the target is healthy and its data is fresh enough. With `without_quorum`, conditions are evaluated
@@ -97,4 +99,20 @@ pub(crate) fn data_loss_hold(
         Err(_) if allowed.is_some_and(|(_, shown)| shown == LossShown::Unknown) => None,
         Err(error) => Some(error.into()),
     }
+}
+
+/// The same for the databases that only other members use. What a person accepts for one, they accept for all.
+pub(super) fn member_loss_hold(
+    inputs: Inputs<'_>,
+    now: Now,
+    direction: Direction<'_>,
+    allowed: Option<HumanDuration>,
+) -> Option<Hold> {
+    let others = direction.members_with_other_databases(inputs);
+    let allowed = allowed.map(|loss| (loss, LossShown::Unknown));
+    let holds = others.filter_map(|other| data_loss_hold(inputs.monitor, other.scenario, now.mono, allowed));
+    holds.max_by_key(|hold| match hold {
+        Hold::LagAboveRpo { predicted, .. } => Some(*predicted),
+        _ => None,
+    })
 }

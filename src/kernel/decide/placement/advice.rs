@@ -7,15 +7,15 @@ use crate::decide::context::Inputs;
 use crate::decide::deadline::loss_near_rpo;
 use crate::decide::guards::target::data_loss_hold;
 use crate::decide::placement::amount::Amount;
-use crate::decide::placement::choices::{Choice, Obstacle, choice, choices};
-use crate::decide::placement::decision::Conflict;
+use crate::decide::placement::choices::{Choice, Obstacle};
+use crate::decide::placement::duties::Conflict;
+use crate::decide::placement::member::{
+    ACTIVE, Data, Database, Member, Move, MoveStage, RegionId, Replication, Router, Traffic, Writes,
+};
 use crate::decide::placement::observe::control::{other_daemon, unknown_epoch};
 use crate::decide::placement::observe::servers::{Observed, missing_databases};
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::serving::{Serving, serving};
-use crate::decide::placement::situation::{
-    ACTIVE, Data, Database, Move, MoveStage, RegionId, Replication, Router, Situation, Traffic, Writes,
-};
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::source::check_source;
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
@@ -106,20 +106,19 @@ pub(crate) fn with_alternatives<'a>(inputs: Inputs<'_>, now: Now, run: &RunLedge
     let alternatives = alternatives(inputs, now, run);
     let assessment = assess(inputs.settings, inputs, now, &run.service).filter(|_| !alternatives.is_empty());
     let reason_to_stay = assessment.and_then(|assessment| {
-        let (situation, service, active) =
-            (&assessment.situation, run.service.clone(), assessment.name(ACTIVE).clone());
-        let to = situation.current_move()?.to;
+        let (member, service, active) = (&assessment.member, run.service.clone(), assessment.name(ACTIVE).clone());
+        let to = member.current_move()?.to;
         // Its application may need longer to start than its database.
-        let stay = choice(situation, ACTIVE);
-        let has_fuller_side = matches!(situation[ACTIVE].database, Database::Writable | Database::Fenced)
-            && situation.has_clients(ACTIVE)
-            && situation[to].lacks > Writes::WithinRpo
+        let stay = assessment.ruling.choice(ACTIVE);
+        let has_fuller_side = matches!(member[ACTIVE].database, Database::Writable | Database::Fenced)
+            && member.has_clients(ACTIVE)
+            && member[to].lacks > Writes::WithinRpo
             && stay.is_offered()
-            && stay.loss <= choice(situation, to).loss;
-        let is_best = choices(situation).first() == Some(&stay) && stay.obstacle.is_none();
-        if is_best && situation.serves(ACTIVE) {
+            && stay.loss <= assessment.ruling.choice(to).loss;
+        let is_best = assessment.ruling.choices.first() == Some(&stay) && stay.obstacle.is_none();
+        if is_best && member.serves(ACTIVE) {
             Some(ReasonToStay::ActiveServes { service, active })
-        } else if is_best && choice(situation, to).obstacle == Some(Obstacle::Router) {
+        } else if is_best && assessment.ruling.choice(to).obstacle == Some(Obstacle::Router) {
             Some(ReasonToStay::RouterFails { service, active })
         } else if has_fuller_side && first_offer(inputs, now, &assessment) == Some(ACTIVE) {
             Some(ReasonToStay::ActiveHasMore { service, active })
@@ -137,7 +136,7 @@ pub(crate) fn conflict_report(
     assessment: &Assessment<'_>,
     (conflict, region): (Conflict, RegionId),
 ) -> ConflictReport {
-    let (service, situation) = (assessment.service(), &assessment.situation);
+    let (service, member) = (assessment.service(), &assessment.member);
     let epoch = unknown_epoch(inputs.ledger, service).unwrap_or_default();
     let fact = match conflict {
         Conflict::OtherDaemon => ConflictFact::OtherDaemon {
@@ -146,11 +145,11 @@ pub(crate) fn conflict_report(
         },
         Conflict::UnknownEpoch if inputs.status.can_skip_epochs() => ConflictFact::UnknownEpoch { epoch },
         Conflict::UnknownEpoch => ConflictFact::UnknownEpochBeforeUpgrade { epoch },
-        Conflict::TwoWritable if situation[region].data == Data::Tested => ConflictFact::TestCopy,
+        Conflict::TwoWritable if member[region].data == Data::Tested => ConflictFact::TestCopy,
         Conflict::TwoWritable => {
-            let with_clients = situation.all().filter(|id| situation[*id].traffic == Traffic::Here);
+            let with_clients = member.all().filter(|id| member[*id].traffic == Traffic::Here);
             let with_clients = with_clients.map(|id| assessment.name(id).clone()).collect();
-            ConflictFact::TwoWritable { with_clients, is_in_window: situation.is_in_window }
+            ConflictFact::TwoWritable { with_clients, is_in_window: member.is_in_window }
         }
         Conflict::ActiveLostData => ConflictFact::ActiveLostData,
         Conflict::MoveIsStuck => ConflictFact::MoveIsStuck,
@@ -174,13 +173,12 @@ pub(crate) fn first_offer(inputs: Inputs<'_>, now: Now, assessment: &Assessment<
 }
 
 /// True if a command to stay in the active region has anything to do.
-pub(crate) fn is_stay_contested(situation: &Situation) -> bool {
-    let is_rival =
-        |id: RegionId| situation[id].database == Database::Writable || situation[id].traffic == Traffic::Here;
-    !situation[ACTIVE].database.can_serve()
-        || situation.current_move().is_some()
-        || situation.repair().is_some()
-        || situation.others().any(is_rival)
+pub(crate) fn is_stay_contested(member: &Member) -> bool {
+    let is_rival = |id: RegionId| member[id].database == Database::Writable || member[id].traffic == Traffic::Here;
+    !member[ACTIVE].database.can_serve()
+        || member.current_move().is_some()
+        || member.repair().is_some()
+        || member.others().any(is_rival)
 }
 
 /// Returns the command that makes a region the primary, with the allowance that it needs.
@@ -214,7 +212,7 @@ fn list_offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Adv
 
 /// Returns the choices that a command carries out, each with its region.
 fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<(RegionId, Offer)> {
-    let situation = &assessment.situation;
+    let member = &assessment.member;
     let is_ending = inputs.ledger.active_run_of(assessment.service()).is_some_and(|run| run.abort.is_some());
     let offer = |Choice { region, obstacle, .. }: Choice| {
         let caveat = obstacle.map(|obstacle| match obstacle {
@@ -223,15 +221,14 @@ fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<(Reg
         });
         // The run has commands of its own unless it is ending, and one that has routed the traffic finishes.
         let is_left_to_run = |current: Move| {
-            (current.to == region && !is_ending) || (current.stage == MoveStage::Routed && situation.serves(current.to))
+            (current.to == region && !is_ending) || (current.stage == MoveStage::Routed && member.serves(current.to))
         };
         let (goal, remedy) = if region == ACTIVE {
             (Goal::Stay, stay_remedy(inputs, now, assessment)?)
-        } else if situation.current_move().is_some_and(is_left_to_run) {
+        } else if member.current_move().is_some_and(is_left_to_run) {
             return None;
         } else {
-            let goal =
-                if situation.router == Router::LeadsElsewhere { Goal::MoveAndOverwriteRecord } else { Goal::Move };
+            let goal = if member.router == Router::LeadsElsewhere { Goal::MoveAndOverwriteRecord } else { Goal::Move };
             (goal, failover(inputs, now, assessment, region))
         };
         let (service, name) = (assessment.service().clone(), assessment.name(region).clone());
@@ -240,8 +237,8 @@ fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<(Reg
             Offer { service, region: name, goal, caveat, cost: cost_of(inputs, now, assessment, region), remedy },
         ))
     };
-    let mut choices = choices(situation);
-    let has_fuller_copy = situation.others().any(|id| situation[id].data == Data::Fuller);
+    let mut choices = assessment.ruling.choices.clone();
+    let has_fuller_copy = member.others().any(|id| member[id].data == Data::Fuller);
     match serving(inputs, now, assessment) {
         // The only command would give up the main database for a cache.
         Serving::From(ACTIVE) if has_fuller_copy && stay_remedy(inputs, now, assessment).is_none() => choices.clear(),
@@ -253,7 +250,7 @@ fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<(Reg
 
 /// Returns whose writes the choice of a region gives up, and how many.
 pub(crate) fn cost_of(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, region: RegionId) -> Cost {
-    let holders = || assessment.situation.all().filter(|id| assessment.amount_only_in(*id, region) != Amount::None);
+    let holders = || assessment.member.all().filter(|id| assessment.amount_only_in(*id, region) != Amount::None);
     let amounts: Vec<_> =
         holders().flat_map(|holder| assessment.amounts_by_database(inputs, now, holder, region)).collect();
     let holders = holders().map(|id| assessment.name(id).clone()).collect();
@@ -275,9 +272,9 @@ pub(crate) fn cost_of(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>,
 
 /// Returns `reprotect` if the active region serves and another must only follow it, and otherwise `failover`.
 fn stay_remedy(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Option<Remedy> {
-    let situation = &assessment.situation;
+    let member = &assessment.member;
     let can_rejoin = |id: RegionId| {
-        let region = situation[id];
+        let region = member[id];
         let is_apart =
             region.database.takes_writes() || region.data == Data::Fuller || region.replication == Replication::None;
         let direction = assessment.direction(id);
@@ -286,39 +283,38 @@ fn stay_remedy(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Opt
             && direction.pair.reprotect.is_some()
             && check_source(inputs, now, direction).is_ok()
     };
-    let has_all_traffic = situation.others().all(|id| situation[id].traffic != Traffic::Here);
-    if situation.run.is_none() && has_all_traffic && situation.others().any(can_rejoin) {
-        let has_lost_data = situation.others().any(|id| situation[id].data == Data::Fuller);
+    let has_all_traffic = member.others().all(|id| member[id].traffic != Traffic::Here);
+    if member.run.is_none() && has_all_traffic && member.others().any(can_rejoin) {
+        let has_lost_data = member.others().any(|id| member[id].data == Data::Fuller);
         return Some(Remedy::Reprotect { discard: has_lost_data });
     }
-    is_stay_contested(situation).then(|| failover(inputs, now, assessment, ACTIVE))
+    is_stay_contested(member).then(|| failover(inputs, now, assessment, ACTIVE))
 }
 
 /// Returns the loss that the command for a region must accept.
 fn allowance(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, region: RegionId) -> Option<Duration> {
-    let situation = &assessment.situation;
+    let member = &assessment.member;
     let open_ended = |amount: Amount| match amount {
         Amount::UpTo(span) if span > OPEN_ALLOWANCE / 2 => allowance_for(span + OPEN_ALLOWANCE),
         _ => OPEN_ALLOWANCE,
     };
     // The writes of any region but the active one are given up only on a person's word, and may still grow.
-    let is_taken =
-        |id: RegionId| id != region && situation[id].database == Database::Writable && situation.has_clients(id);
-    let elsewhere = situation.others().map(|id| assessment.amount_only_in(id, region)).max().unwrap_or(Amount::None);
+    let is_taken = |id: RegionId| id != region && member[id].database == Database::Writable && member.has_clients(id);
+    let elsewhere = member.others().map(|id| assessment.amount_only_in(id, region)).max().unwrap_or(Amount::None);
     if elsewhere != Amount::None
-        || situation.others().any(is_taken)
-        || choice(situation, region).obstacle == Some(Obstacle::PartMissing)
+        || member.others().any(is_taken)
+        || assessment.ruling.choice(region).obstacle == Some(Obstacle::PartMissing)
     {
         return Some(open_ended(assessment.loss(region)));
     }
     if region == ACTIVE {
         return None;
     }
-    if situation[region].lacks_of_members > Writes::WithinRpo {
+    if assessment.ruling.choice(region).loss_of_others > Writes::WithinRpo {
         return Some(open_ended(assessment.loss(region)));
     }
     let (scenario, takes_writes) =
-        (assessment.direction(region).scenario, situation[ACTIVE].database == Database::Writable);
+        (assessment.direction(region).scenario, member[ACTIVE].database == Database::Writable);
     match data_loss_hold(inputs.monitor, scenario, now.mono, None) {
         Some(Hold::LagAboveRpo { predicted, .. }) if takes_writes => Some(open_ended(Amount::UpTo(predicted.get()))),
         Some(Hold::LagAboveRpo { predicted, .. }) if inputs.monitor.is_loss_growing(scenario, now.mono) => {
@@ -327,7 +323,7 @@ fn allowance(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, region: 
         Some(Hold::LagAboveRpo { predicted, .. }) => Some(allowance_for(predicted.get())),
         Some(_) => Some(open_ended(Amount::Unknown)),
         // A detached copy falls further behind with every write.
-        None if takes_writes && situation[region].replication == Replication::None => Some(open_ended(Amount::Unknown)),
+        None if takes_writes && member[region].replication == Replication::None => Some(open_ended(Amount::Unknown)),
         None => loss_near_rpo(inputs, now, scenario).map(|loss| allowance_for(with_growth(loss.get()))),
     }
 }

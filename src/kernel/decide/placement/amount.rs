@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::decide::placement::situation::Writes;
+use crate::decide::placement::member::Writes;
 use crate::model::HumanDuration;
 
 /// An amount of writes, as the time in which they were acknowledged.

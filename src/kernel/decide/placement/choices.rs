@@ -1,16 +1,28 @@
-//! The regions from which a service could serve, each with its obstacle and its cost. Staying is one of them.
+//! The regions from which a unit could serve, each with its obstacle and its cost. Staying is one of them.
 
-use crate::decide::placement::situation::{
-    ACTIVE, Data, Database, Fitness, Pace, RegionId, Router, Situation, Traffic, Writes,
+use crate::decide::placement::member::{
+    ACTIVE, Data, Database, Fitness, Member, Pace, Place, RegionId, Router, Standing, Traffic, Writes,
 };
+use crate::decide::placement::situation::{Losses, MemberId, Phase, Situation};
 
-/// To serve from one region.
+/// To serve from one region, as it concerns one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Choice {
     pub(crate) region: RegionId,
     pub(crate) obstacle: Option<Obstacle>,
     /// The most that it gives up of any other region's writes.
     pub(crate) loss: Writes,
+    /// The part of that in the databases which only other members use.
+    pub(crate) loss_of_others: Writes,
+    pub(crate) stranded: Option<Stranded>,
+}
+
+/// A service that a move would take down, or must not take along.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stranded {
+    Member(MemberId),
+    /// The one that serves from yet another region.
+    Apart,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,48 +55,156 @@ impl Choice {
         self.obstacle.is_none() && self.loss <= Writes::WithinRpo
     }
 
+    fn hindrance(self) -> Hindrance {
+        match self.obstacle {
+            None => Hindrance::None,
+            Some(obstacle) if obstacle.can_be_overruled() => Hindrance::NeedsPerson,
+            Some(_) => Hindrance::Total,
+        }
+    }
+
     pub(crate) fn is_offered(self) -> bool {
         self.obstacle.is_none_or(Obstacle::can_be_overruled)
     }
 }
 
-/// Returns a choice for each region, the best first: least loss, then where the clients are, then least time.
-pub(crate) fn choices(situation: &Situation) -> Vec<Choice> {
-    let mut choices: Vec<Choice> = situation.all().map(|region| choice(situation, region)).collect();
-    choices.sort_by_key(|choice| {
-        let region = situation[choice.region];
-        let hindrance = (!choice.is_offered(), choice.obstacle.is_some());
-        // Beyond the RPO, the exact amount matters more than anything else.
-        let excess = (choice.loss.max(Writes::WithinRpo), (choice.loss == Writes::BeyondRpo).then_some(region.rank));
-        // Within the RPO, all services of a unit prefer the region in which all of them can serve.
-        let cost = (region.data, excess, region.leaves_member_down, choice.loss);
-        let needs_promotion = !matches!(region.database, Database::Writable | Database::Fenced);
-        let effort = (needs_promotion, !situation.has_clients(choice.region), region.rank);
-        (hindrance, cost, region.standing, region.was_tried, effort)
-    });
-    choices
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Hindrance {
+    None,
+    NeedsPerson,
+    Total,
 }
 
-pub(crate) fn choice(situation: &Situation, region: RegionId) -> Choice {
-    let losses = situation.all().map(|holder| situation.writes_only_in(holder, region));
-    Choice { region, obstacle: obstacle(situation, region), loss: losses.max().unwrap_or(Writes::None) }
+/// The choices of a unit, the best first: least loss, then where the clients are, then least time.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Choices(Vec<Candidate>);
+
+#[derive(Clone, Debug)]
+struct Candidate {
+    place: Place,
+    stranded: Vec<Stranded>,
+    losses: Losses<Writes>,
+    order: Order,
 }
 
-fn obstacle(situation: &Situation, id: RegionId) -> Option<Obstacle> {
-    let region = situation[id];
+/// What orders the choices. Each field is that of the member for which it is worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Order {
+    /// Of the members that are down, it is enough to help one.
+    hindrance: Hindrance,
+    data: Data,
+    /// Beyond the RPO, the exact amount matters more than what follows.
+    excess: (Writes, Option<usize>),
+    left_down: usize,
+    loss: Writes,
+    standing: Standing,
+    was_tried: bool,
+    needs_promotion: bool,
+    lacks_clients: bool,
+    rank: usize,
+}
+
+impl Choices {
+    pub(crate) fn new(situation: &Situation) -> Self {
+        let working = situation.working();
+        let ranks = 0..situation.by_loss.len();
+        let mut candidates: Vec<_> = ranks.filter_map(|rank| candidate(situation, &working, rank)).collect();
+        candidates.sort_by_key(|candidate| candidate.order);
+        Self(candidates)
+    }
+
+    pub(crate) fn places(&self) -> impl Iterator<Item = Place> {
+        self.0.iter().map(|candidate| candidate.place)
+    }
+
+    /// Returns them with the obstacles of one member. Those that would not help it come last.
+    pub(crate) fn of(&self, situation: &Situation, id: MemberId) -> Vec<Choice> {
+        let member = situation.member(id);
+        let has_unit_left =
+            situation.ongoing.is_some_and(|ongoing| ongoing.phase == Phase::Arrived || member.current_move().is_none());
+        let choice = |candidate: &Candidate| {
+            let own = own_choice(member, member.region_at(candidate.place)?);
+            let stranded = candidate.stranded.iter().copied().find(|other| *other != Stranded::Member(id));
+            let splits_unit = stranded.is_some() || (own.region == ACTIVE && has_unit_left);
+            let obstacle = match own.obstacle {
+                None | Some(Obstacle::Application) if splits_unit => Some(Obstacle::Member),
+                obstacle => obstacle,
+            };
+            let loss_of_others = candidate.losses.beside(member).unwrap_or(Writes::None);
+            Some(Choice { obstacle, loss: own.loss.max(loss_of_others), loss_of_others, stranded, ..own })
+        };
+        let mut choices: Vec<Choice> = self.0.iter().filter_map(choice).collect();
+        choices.sort_by_key(|choice| choice.hindrance());
+        choices
+    }
+}
+
+fn candidate(situation: &Situation, working: &[bool], rank: usize) -> Option<Candidate> {
+    let (place, members) = (situation.by_loss[rank], &situation.members);
+    let choices: Vec<Option<Choice>> =
+        members.iter().map(|member| Some(own_choice(member, member.region_at(place)?))).collect();
+    let present = || members.iter().zip(&choices).filter_map(|(member, choice)| Some((member, (*choice)?)));
+    let regions = || present().map(|(member, choice)| member[choice.region]);
+    let hindrance_of = |id: MemberId| choices[id.0].map_or(Hindrance::Total, Choice::hindrance);
+    let stranded = stranded(situation, working, place);
+    let hindrance = match situation.ids().filter(|id| !working[id.0]).map(hindrance_of).min() {
+        Some(least) if stranded.is_empty() => least,
+        Some(_) => Hindrance::Total,
+        None => situation.ids().map(hindrance_of).max()?,
+    };
+    let loss = present().map(|(_, choice)| choice.loss).max()?;
+    let order = Order {
+        hindrance,
+        data: regions().map(|region| region.data).max()?,
+        excess: (loss.max(Writes::WithinRpo), (loss == Writes::BeyondRpo).then_some(rank)),
+        left_down: situation.ids().filter(|id| hindrance_of(*id) != Hindrance::None).count(),
+        loss,
+        standing: regions().map(|region| region.standing).max()?,
+        was_tried: regions().any(|region| region.was_tried),
+        needs_promotion: regions().any(|region| !matches!(region.database, Database::Writable | Database::Fenced)),
+        lacks_clients: present().any(|(member, choice)| !member.has_clients(choice.region)),
+        rank,
+    };
+    let losses = situation.losses(place, |id, region| situation.member(id)[region].lacks);
+    Some(Candidate { place, stranded, losses, order })
+}
+
+/// A member that is down already has nothing to lose, and must not keep the others down.
+fn stranded(situation: &Situation, working: &[bool], place: Place) -> Vec<Stranded> {
+    let is_stranded = |id: &MemberId| {
+        let member = situation.member(*id);
+        match member.region_at(place).map(|region| member[region].fitness) {
+            Some(Fitness::Ready) => false,
+            Some(Fitness::Vetoed) => true,
+            _ => working[id.0],
+        }
+    };
+    let is_move = situation.members.iter().all(|member| member.region_at(place) != Some(ACTIVE));
+    let apart = situation.apart.filter(|apart| is_move && *apart != place).map(|_| Stranded::Apart);
+    situation.ids().filter(is_stranded).map(Stranded::Member).chain(apart).collect()
+}
+
+/// Returns what the member's own parts say about a region.
+pub(crate) fn own_choice(member: &Member, region: RegionId) -> Choice {
+    let loss = member.all().map(|holder| member.writes_only_in(holder, region)).max().unwrap_or(Writes::None);
+    Choice { region, obstacle: obstacle(member, region), loss, loss_of_others: Writes::None, stranded: None }
+}
+
+fn obstacle(member: &Member, id: RegionId) -> Option<Obstacle> {
+    let region = member[id];
     // A database that refuses writes, a part to repair, or our own stop explains a failing application.
     let is_explained = !region.database.can_serve()
-        || situation.repair().is_some()
-        || situation.current_move().is_some_and(|current| current.has_stopped_workloads);
-    let has_failed = id == ACTIVE && situation.outage.is_some() && !is_explained;
+        || member.repair().is_some()
+        || member.current_move().is_some_and(|current| current.has_stopped_workloads);
+    let has_failed = id == ACTIVE && member.outage.is_some() && !is_explained;
     match region.fitness {
         _ if matches!(region.data, Data::Empty | Data::Foreign) => Some(Obstacle::OtherData),
         Fitness::PartMissing => Some(Obstacle::PartMissing),
         _ if !region.database.answers() || (has_failed && region.database == Database::Absent) => Some(Obstacle::Down),
-        Fitness::Unfit => Some(Obstacle::Unfit),
-        _ if situation.router == Router::Fails && needs_router(situation, id) => Some(Obstacle::Router),
-        _ if is_stuck(situation, id) => Some(Obstacle::Stuck),
-        _ if region.strands_member || (id == ACTIVE && situation.unit_moves_to.is_some()) => Some(Obstacle::Member),
+        Fitness::Unfit | Fitness::Vetoed => Some(Obstacle::Unfit),
+        _ if member.router == Router::Fails && needs_router(member, id) => Some(Obstacle::Router),
+        _ if is_stuck(member, id) => Some(Obstacle::Stuck),
+
         Fitness::ApplicationFails => Some(Obstacle::Application),
         Fitness::Ready => has_failed.then_some(Obstacle::Application),
     }
@@ -92,19 +212,18 @@ fn obstacle(situation: &Situation, id: RegionId) -> Option<Obstacle> {
 
 /// True if the region is of use only once the traffic has moved. When the active database is gone there is nobody to
 /// cut off, so one standby is promoted while the router recovers.
-fn needs_router(situation: &Situation, id: RegionId) -> bool {
-    let has_database_to_lose = matches!(situation[ACTIVE].database, Database::Writable | Database::Unspecified)
-        || situation.is_fenced_by_daemon();
-    let is_other_promoted = situation
+fn needs_router(member: &Member, id: RegionId) -> bool {
+    let has_database_to_lose =
+        matches!(member[ACTIVE].database, Database::Writable | Database::Unspecified) || member.is_fenced_by_daemon();
+    let is_other_promoted = member
         .current_move()
-        .is_some_and(|current| current.to != id && situation[current.to].database == Database::Writable);
-    situation[id].traffic != Traffic::Unobserved
-        && !situation.has_clients(id)
+        .is_some_and(|current| current.to != id && member[current.to].database == Database::Writable);
+    member[id].traffic != Traffic::Unobserved
+        && !member.has_clients(id)
         && (id == ACTIVE || has_database_to_lose || is_other_promoted)
 }
 
-fn is_stuck(situation: &Situation, id: RegionId) -> bool {
+fn is_stuck(member: &Member, id: RegionId) -> bool {
     let is_troubled = |pace| matches!(pace, Pace::Stuck | Pace::Overdue | Pace::TargetLost);
-    situation.current_move().is_some_and(|current| current.to == id && is_troubled(current.pace))
-        && !situation.serves(id)
+    member.current_move().is_some_and(|current| current.to == id && is_troubled(current.pace)) && !member.serves(id)
 }

@@ -1,20 +1,22 @@
-//! From which region can a service serve, and at what cost?
+//! From which region can a unit serve, and at what cost?
 //!
 //! ```text
-//! servers, traffic ─┐                                   ┌─→ record, or a run (run/placement)
-//!                   ├─→ situation ─→ choices ─→ decision
-//! journal ──────────┘                   └─→ advice
+//! servers, traffic ─┐
+//!                   ├─→ members ─→ situation ─→ choices ─→ decision ─→ duties ─→ record, or a run (run/placement)
+//! journal ──────────┘                              └─→ advice
 //! ```
 //!
-//! Read `situation`, `choices` and `decision` in that order. They are pure, and know no clock, probe or text. `observe`
-//! builds the situation, and `advice` words the choices. `tests/sim/model_check` searches every history of a small
-//! world.
+//! Read `member`, `situation`, `choices`, `decision` and `duties` in that order. They are pure, and know no clock, probe
+//! or text. `observe` builds the situation, and `advice` words the choices. `tests/sim/model_check` searches every
+//! history of a small world.
 
 pub(crate) mod advice;
 pub(crate) mod amount;
 pub(crate) mod choices;
+pub(crate) mod decided;
 pub(crate) mod decision;
-pub(crate) mod members;
+pub(crate) mod duties;
+pub(crate) mod member;
 pub(crate) mod observe;
 pub(crate) mod record;
 mod serving;

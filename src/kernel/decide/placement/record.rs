@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::placement::advice::{conflict_report, first_offer};
-use crate::decide::placement::decision::{Action, Conflict, Decision, breaks_silence};
+use crate::decide::placement::decision::Course;
+use crate::decide::placement::duties::{Action, Conflict, Duties, breaks_silence};
+use crate::decide::placement::member::{ACTIVE, Clients, Control, RegionId, Writes};
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::control::{can_adopt, take_control, unknown_epoch};
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::serving::{Serving, serving};
-use crate::decide::placement::situation::{ACTIVE, Clients, Control, RegionId, Writes};
 use crate::decide::regions::stored::{roles_after_move, store_roles, wake_at};
 use crate::decide::sizes::pending::resize_after_move;
 use crate::decide::state::ReportedConflict;
@@ -35,22 +36,22 @@ enum Finding {
     Confirmed,
 }
 
-fn find(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, decision: &Decision) -> Option<Finding> {
+fn find(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, duties: &Duties) -> Option<Finding> {
     let service = assessment.service();
     let is_reported = inputs.ledger.roles.get(service).is_some_and(|roles| roles.conflict.is_some());
     let is_adoptable = || unknown_epoch(inputs.ledger, service).is_none_or(|epoch| can_adopt(inputs, epoch));
     if let Some(region) = found_elsewhere(inputs, now, assessment) {
         return Some(Finding::Moved(region));
     }
-    let conflict = match decision.action {
+    let conflict = match duties.action {
         Action::Adopt(_) | Action::AdoptEpochs if !is_adoptable() => (Conflict::UnknownEpoch, ACTIVE),
         Action::Adopt(region) => return Some(Finding::Moved(region)),
         Action::AdoptEpochs => return Some(Finding::Confirmed),
         Action::Stay => return is_reported.then_some(Finding::Resolved),
-        _ => decision.conflict?,
+        _ => duties.conflict?,
     };
     let is_silenced = inputs.notifier.maintenance.is_silenced(&assessment.direction(ACTIVE).scenario.name)
-        && !breaks_silence(&assessment.situation, conflict);
+        && !breaks_silence(&assessment.member, conflict);
     let is_clear = !matches!(serving(inputs, now, assessment), Serving::Probably(ACTIVE));
     let first_offer = if is_clear { first_offer(inputs, now, assessment) } else { None };
     let conflict = ReportedConflict { conflict, first_offer, is_silenced };
@@ -60,23 +61,23 @@ fn find(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, decision: &De
 
 /// Returns the region that serves, for a service that was added or renamed while its first region does not answer.
 fn found_elsewhere(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Option<RegionId> {
-    let (situation, first) = (&assessment.situation, assessment.direction(ACTIVE));
-    let is_new = situation.control == Control::Ours
-        && (situation.run, situation.unit_moves_to) == (None, None)
+    let (member, first) = (&assessment.member, assessment.direction(ACTIVE));
+    let is_new = member.control == Control::Ours
+        && (member.run, assessment.ruling.course) == (None, Course::Remain)
         && inputs.ledger.roles.get(first.service()).is_none_or(|roles| roles.moved_at.is_none());
     let serves_alone = |id: &RegionId| {
-        situation.clients(*id) == Clients::AtOther && situation.serves(*id) && !situation[*id].is_partly_promoted
+        member.clients(*id) == Clients::AtOther && member.serves(*id) && !member[*id].is_partly_promoted
     };
-    situation
+    member
         .others()
         .find(serves_alone)
         .filter(|_| is_new && Observed::new(inputs, now, first).has_source_never_answered())
 }
 
 /// Adopts or reports what differs from the journal, once it has lasted.
-pub(crate) fn record_findings(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, decision: &Decision) {
+pub(crate) fn record_findings(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, duties: &Duties) {
     let first = assessment.direction(ACTIVE);
-    let Some(finding) = find(cx.inputs(), now, assessment, decision) else {
+    let Some(finding) = find(cx.inputs(), now, assessment, duties) else {
         cx.decider.scenarios[first.index].differs_since = None;
         return;
     };
@@ -143,7 +144,7 @@ fn record(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, fin
                 || earlier.is_some_and(|earlier| {
                     earlier.first_offer != reported.first_offer || has_own_command(earlier) != has_own_command(reported)
                 })
-                || !assessment.situation.all().any(|region| assessment.situation.serves(region));
+                || !assessment.member.all().any(|region| assessment.member.serves(region));
             let importance = if is_news { Importance::Page } else { Importance::Info };
             (
                 importance,
@@ -183,7 +184,7 @@ fn adopt(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, regi
     resize_after_move(cx, now, direction, direction.pair.switchover.as_ref().or(direction.scenario.plan.as_ref()));
     let mut roles = roles_after_move(cx.inputs(), now, direction, None, &[]);
     match roles.pending.get_mut(from) {
-        Some(pending) if assessment.situation[region].lacks > Writes::WithinRpo => {
+        Some(pending) if assessment.member[region].lacks > Writes::WithinRpo => {
             pending.consent = Consent::Refused;
             (roles, true)
         }

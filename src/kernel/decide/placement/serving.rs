@@ -1,10 +1,10 @@
 //! Finds the region whose databases the clients write to. Advice that keeps them comes before any cheaper one.
 
 use crate::decide::context::Inputs;
+use crate::decide::placement::member::{ACTIVE, Data, Database, RegionId, Standing, Traffic};
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::identity::{LostData, lost_data};
 use crate::decide::placement::observe::writers::{has_source_failed_since_promotion, is_source_in_use};
-use crate::decide::placement::situation::{ACTIVE, Data, Database, RegionId, Standing, Traffic};
 use crate::model::Now;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,22 +17,21 @@ pub(super) enum Serving {
 }
 
 pub(super) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Serving {
-    let situation = &assessment.situation;
-    let is_primary =
-        |id: &RegionId| situation[*id].database == Database::Writable && situation[*id].data <= Data::Service;
-    let rivals: Vec<RegionId> = situation.others().filter(is_primary).collect();
+    let member = &assessment.member;
+    let is_primary = |id: &RegionId| member[*id].database == Database::Writable && member[*id].data <= Data::Service;
+    let rivals: Vec<RegionId> = member.others().filter(is_primary).collect();
     let is_active_in_use =
         |beside: RegionId| is_primary(&ACTIVE) && is_source_in_use(inputs, now, assessment.direction(beside));
-    let with_clients = rivals.iter().copied().filter(|id| situation.serves(*id));
-    if let Some(rival) = with_clients.min_by_key(|id| (!situation[*id].is_in_use, situation[*id].rank)) {
+    let with_clients = rivals.iter().copied().filter(|id| member.serves(*id));
+    if let Some(rival) = with_clients.min_by_key(|id| (!member[*id].is_in_use, member[*id].rank)) {
         let is_contested =
-            situation[ACTIVE].traffic != Traffic::Elsewhere && situation.outage.is_none() && is_active_in_use(rival);
+            member[ACTIVE].traffic != Traffic::Elsewhere && member.outage.is_none() && is_active_in_use(rival);
         return if is_contested { Serving::Probably(ACTIVE) } else { Serving::From(rival) };
     }
-    if situation.outage.is_some() || !is_primary(&ACTIVE) || situation[ACTIVE].traffic == Traffic::Elsewhere {
+    if member.outage.is_some() || !is_primary(&ACTIVE) || member[ACTIVE].traffic == Traffic::Elsewhere {
         return Serving::Nowhere;
     }
-    if let Some(fuller) = situation.others().find(|id| situation[*id].data == Data::Fuller) {
+    if let Some(fuller) = member.others().find(|id| member[*id].data == Data::Fuller) {
         return match lost_data(inputs, now, assessment.direction(fuller)) {
             LostData::OfCache => Serving::From(ACTIVE),
             LostData::Unclear => Serving::Probably(ACTIVE),
@@ -40,9 +39,8 @@ pub(super) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
         };
     }
     // People may have moved only the database, and pointed the application to it.
-    let has_writers_alone = |id: &RegionId| {
-        situation[*id].standing == Standing::Current && situation[*id].is_in_use && !is_active_in_use(*id)
-    };
+    let has_writers_alone =
+        |id: &RegionId| member[*id].standing == Standing::Current && member[*id].is_in_use && !is_active_in_use(*id);
     match rivals.into_iter().find(has_writers_alone) {
         Some(rival) if has_source_failed_since_promotion(inputs, now, assessment.direction(rival)) => {
             Serving::Probably(rival)

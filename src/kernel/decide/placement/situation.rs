@@ -1,468 +1,87 @@
-//! Everything that decides where a service runs, as one value. Times and amounts enter only as classes.
+//! Everything that decides where a unit runs, as one value. A service alone is a unit of one.
 
-use std::ops::Index;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
+use crate::decide::placement::member::{ACTIVE, Database, DatabaseId, Member, Place, RegionId};
 
-/// What the servers, the traffic and the journal say about a service and its unit.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Situation {
-    pub(crate) control: Control,
-    /// The region that the journal calls active comes first.
-    pub(crate) regions: Vec<Region>,
-    /// It matters only while the active database is fenced.
-    pub(crate) fence: FenceOwner,
-    pub(crate) router: Router,
-    /// The open incident of the active region.
-    pub(crate) outage: Option<Outage>,
-    pub(crate) run: Option<Run>,
-    /// True during a maintenance window.
-    pub(crate) is_in_window: bool,
-    /// The region to which another service of the unit is moving or has moved, while this one has yet to follow.
-    pub(crate) unit_moves_to: Option<RegionId>,
+    /// The services that run in the unit's region.
+    pub(crate) members: Vec<Member>,
+    /// The regions, sorted by their exact loss, and then by the duration of their plans.
+    pub(crate) by_loss: Vec<Place>,
+    pub(crate) ongoing: Option<UnitMove>,
+    /// The region in which a further service of the unit serves, as after a move by hand.
+    pub(crate) apart: Option<Place>,
 }
 
-/// The position of a region in [`Situation::regions`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) struct RegionId(pub(crate) usize);
-
-pub(crate) const ACTIVE: RegionId = RegionId(0);
-
-/// Whether this daemon's journal is the only account of the service.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Control {
-    Ours,
-    /// A target holds an epoch that the journal did not grant, so the journal is old.
-    UnknownEpoch,
-    /// A database carries the mark of a daemon with another journal.
-    OtherDaemon,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Region {
-    pub(crate) database: Database,
-    /// True if only some of its databases are primaries.
-    pub(crate) is_partly_promoted: bool,
-    pub(crate) data: Data,
-    pub(crate) replication: Replication,
-    pub(crate) application: Application,
-    pub(crate) fitness: Fitness,
-    pub(crate) traffic: Traffic,
-    /// True if its log shows that clients are writing there.
-    pub(crate) is_in_use: bool,
-    /// The clients' writes that the active region has and this one lacks.
-    pub(crate) lacks: Writes,
-    /// The clients' writes that this region has and the active one lacks. Those that were given up do not count.
-    pub(crate) extra: Writes,
-    /// Like `lacks`, for the databases that only other services of the unit use.
-    pub(crate) lacks_of_members: Writes,
-    /// True if another service of the unit would move there too, and could not serve.
-    pub(crate) strands_member: bool,
-    /// The same, but also if that service is down already. That only makes other regions better.
-    pub(crate) leaves_member_down: bool,
-    pub(crate) standing: Standing,
-    /// True if the journal says that it has yet to become a standby.
-    pub(crate) awaits_rejoin: bool,
-    /// True if a move there was given up during this outage.
-    pub(crate) was_tried: bool,
-    /// Its place when the regions are sorted by their exact loss, and then by the duration of their plans.
-    pub(crate) rank: usize,
-}
-
-/// An amount of clients' writes, in the order of its cost.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Writes {
-    None,
-    /// No more than the RPO, or than a person has accepted for the run.
-    WithinRpo,
-    BeyondRpo,
-    Unknown,
-}
-
-/// The state of a region's databases. If they differ, the first variant that applies to any of them counts.
+/// A position in [`Situation::members`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Database {
-    /// A primary that accepts writes.
-    Writable,
-    /// A standby that accepts writes too.
-    WritableStandby,
-    Down,
-    /// There is no observation that is recent enough.
-    Unknown,
-    /// A primary that refuses writes.
-    Fenced,
-    Standby,
-    /// It responds without reporting a role.
-    Unspecified,
-    /// The service has no database.
-    Absent,
-}
+pub(crate) struct MemberId(pub(crate) usize);
 
-/// Whose data a region holds, the most valuable first.
+/// The move of a unit, which takes a run for each member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Data {
-    /// The service's, with a part that the active region has lost.
-    Fuller,
-    Service,
-    /// The service's, with writes that are probably a test's. They are named, but hold no choice back.
-    Tested,
-    Empty,
-    /// Its identity is not that of the service.
-    Foreign,
+pub(crate) struct UnitMove {
+    pub(crate) phase: Phase,
+    pub(crate) to: Place,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Replication {
-    FromActive,
-    /// The active region replicates from it.
-    ToActive,
-    None,
-}
-
-/// What the health check of a region other than the active one says.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Application {
-    Up,
-    Down,
-    /// It has no answer, or there is none.
-    Unknown,
-}
-
-/// Whether a region meets the requirements for a move there.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fitness {
-    Ready,
-    /// All but the health of its application.
-    ApplicationFails,
-    /// One of its databases is down, and another works.
-    PartMissing,
-    Unfit,
-}
-
-/// Whether clients are sent to a region. If its names differ, the first variant that applies to any of them counts.
+/// If the members' runs show several, the last variant counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Traffic {
-    Here,
-    /// Its probe has no current answer.
-    Unknown,
-    /// No probe can show it, as when clients find the primary themselves.
-    Unobserved,
-    Elsewhere,
-}
-
-/// What has been decided about a region's data.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Standing {
-    /// Nothing: it is the active region, a standby, or one that somebody has promoted.
-    Current,
-    /// The journal says that it was left behind. Only the traffic can confirm that.
-    Outdated,
-    /// A finished move or an operator has put the active region in its place, and the servers' epochs agree.
-    Replaced,
-}
-
-/// Who may lift the fence of the active region.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FenceOwner {
-    /// It is this daemon's own fence or hold.
-    Daemon,
-    /// The same, but the daemon has failed to lift it, or has no plan that would.
-    DaemonInVain,
-    Operator,
-}
-
-/// The state of whatever moves the traffic.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Router {
-    /// Nothing speaks against it. A run still proves it before it fences the clients' side.
-    Works,
-    /// It is silent, or has refused a change.
-    Fails,
-    /// Its record leads to none of the regions, such as to a CDN in front of them. Only a person overwrites that.
-    LeadsElsewhere,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Outage {
-    pub(crate) stage: OutageStage,
-    /// True if every database has been seen working since the outage began.
-    pub(crate) spares_databases: bool,
-    /// True once the last moment for a failover within the RTO has passed.
-    pub(crate) is_late: bool,
-    pub(crate) answer: Answer,
-    /// True if a part has failed since people were told about the outage.
-    pub(crate) has_worsened: bool,
-    pub(crate) repair: Option<Repair>,
-}
-
-/// A part that is not in the state that it should be in, and so explains that the application fails.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Repair {
-    pub(crate) part: StrayPart,
-    /// True if the daemon may set it right without a person.
-    pub(crate) is_automatic: bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum StrayPart {
-    /// It leads to another region.
-    DatabaseName,
-    /// It is stopped, and has not been started in this outage.
-    Process,
-}
-
-/// What people have said about the failover of an outage.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Answer {
-    None,
-    Approved,
-    /// It was denied, or its run was aborted.
-    Refused,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OutageStage {
-    /// The newest results are good or missing.
-    Passing,
-    Confirming,
-    Confirmed,
-}
-
-/// The service's active run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Run {
-    Move(Move),
-    /// The steps that follow a recovery.
-    AfterMove,
-    /// It makes the active region the primary again.
-    Reinstate {
-        is_overdue: bool,
-    },
-    /// It makes another region a standby.
-    Rejoin {
-        is_by_operator: bool,
-        is_stopped: bool,
-    },
-    /// It began to work in the active region before the outage, and has not itself stopped the service.
-    Maintenance,
-    /// Any other, including one that is ending.
-    Other,
-}
-
-/// A run that moves the service, until its target is the active region.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Move {
-    pub(crate) to: RegionId,
-    pub(crate) kind: MoveKind,
-    pub(crate) stage: MoveStage,
-    pub(crate) pace: Pace,
-    pub(crate) authority: Authority,
-    /// True if the databases that it leaves are lost, which its own fence does not explain.
-    pub(crate) is_source_lost: bool,
-    /// True if a person has accepted a loss beyond the RPO while those databases were lost, and they are back.
-    pub(crate) is_acceptance_outdated: bool,
-    /// True while it waits for the proof that the router works.
-    pub(crate) awaits_router_check: bool,
-    /// True if it has begun a fence and stopped waiting for it, and nothing has taken that fence up since.
-    pub(crate) has_unfinished_fence: bool,
-    /// True if it has stopped workloads that were running in the active region.
-    pub(crate) has_stopped_workloads: bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum MoveKind {
-    Failover,
-    /// A switchover in the place of a failover, because only the application has failed.
-    Lossless,
-    /// A switchover that a person or a schedule has asked for.
-    Planned,
-    /// `failoverd failover`.
-    Ordered,
-}
-
-/// The furthest change that a move may have made.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum MoveStage {
-    Preparing,
-    Fenced,
-    Promoted,
-    /// The router has accepted the change.
-    Routed,
-}
-
-/// How a move is getting on. Only what has lasted counts as trouble.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Pace {
-    Advancing,
-    /// It waits for a person, or has only just stopped.
-    Halted,
-    /// A step has stopped, or cannot get through to the router.
-    Stuck,
-    /// A step has stopped or overrun, and has used the time that the RTO leaves.
-    Overdue,
-    /// Its best-effort fence has failed, and the old database takes writes.
-    FenceFailed,
-    /// The old side has acknowledged more since the promotion than may be lost.
-    Overtaken,
-    TargetLost,
-}
-
-/// What the daemon may do to a move.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Authority {
-    Replace,
-    /// It may only fence the old side: the move follows another service's, or too many were replaced in this outage.
-    Fence,
-    /// It is ending, or another service's run looks after its databases.
-    None,
-}
-
-impl Database {
-    /// True if the region can be the source of a standby.
-    pub(crate) fn can_serve(self) -> bool {
-        matches!(self, Self::Writable | Self::Unspecified | Self::Absent)
-    }
-
-    pub(crate) fn takes_writes(self) -> bool {
-        matches!(self, Self::Writable | Self::WritableStandby)
-    }
-
-    pub(crate) fn answers(self) -> bool {
-        !matches!(self, Self::Down | Self::Unknown)
-    }
-}
-
-impl Region {
-    /// True if clients who are sent there cannot be served. A pilot light that has never failed may be about to grow.
-    pub(crate) fn fails_clients(self) -> bool {
-        match self.database {
-            Database::Down | Database::Fenced | Database::Standby => true,
-            Database::Absent => {
-                self.application == Application::Down && (self.fitness != Fitness::Ready || self.awaits_rejoin)
-            }
-            // A provider's API may be lost with its region.
-            Database::Unknown => self.application == Application::Down && self.standing == Standing::Replaced,
-            Database::Writable | Database::WritableStandby | Database::Unspecified => false,
-        }
-    }
-
-    /// Returns a fit region that has all the data and no other role.
-    pub(crate) fn new(database: Database, traffic: Traffic) -> Self {
-        Self {
-            database,
-            is_partly_promoted: false,
-            data: Data::Service,
-            replication: Replication::None,
-            application: Application::Unknown,
-            fitness: Fitness::Ready,
-            traffic,
-            is_in_use: false,
-            lacks: Writes::None,
-            extra: Writes::None,
-            lacks_of_members: Writes::None,
-            strands_member: false,
-            leaves_member_down: false,
-            standing: Standing::Current,
-            awaits_rejoin: false,
-            was_tried: false,
-            rank: 0,
-        }
-    }
-}
-
-/// Where clients go, as far as it concerns the active region and one other.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Clients {
-    AtActive,
-    AtOther,
-    /// Some go to the other region, and some may go to the active one.
-    AtBoth,
-    Unknown,
-    Unobserved,
-}
-
-impl Index<RegionId> for Situation {
-    type Output = Region;
-
-    fn index(&self, id: RegionId) -> &Region {
-        &self.regions[id.0]
-    }
+pub(crate) enum Phase {
+    /// Only a person ends it: its common steps are over, or too many moves were replaced in this outage.
+    Final,
+    /// It gives way to a better choice. This member's run has the common steps.
+    Open(MemberId),
+    /// A service already runs from the databases there.
+    Arrived,
 }
 
 impl Situation {
-    pub(crate) fn all(&self) -> impl Iterator<Item = RegionId> + use<> {
-        (0..self.regions.len()).map(RegionId)
+    pub(crate) fn member(&self, id: MemberId) -> &Member {
+        &self.members[id.0]
     }
 
-    /// Returns the regions other than the active one.
-    pub(crate) fn others(&self) -> impl Iterator<Item = RegionId> + use<> {
-        self.all().skip(1)
+    pub(crate) fn ids(&self) -> impl Iterator<Item = MemberId> + use<> {
+        (0..self.members.len()).map(MemberId)
     }
 
-    pub(crate) fn current_move(&self) -> Option<Move> {
-        match self.run {
-            Some(Run::Move(current)) => Some(current),
-            _ => None,
+    /// Returns for each member whether it works where it is. Another's probe may be the first to show a lost database.
+    pub(crate) fn working(&self) -> Vec<bool> {
+        let has_database = |member: &Member| matches!(member[ACTIVE].database, Database::Writable | Database::Absent);
+        let without = self.members.iter().filter(|member| !has_database(member));
+        let lost: BTreeSet<&DatabaseId> = without.flat_map(|member| &member.databases).collect();
+        let works = |member: &Member| {
+            member.outage.is_none() && has_database(member) && member.databases.iter().all(|own| !lost.contains(own))
+        };
+        self.members.iter().map(works).collect()
+    }
+
+    /// Returns what each database would lose at a place. `measure` gives a bound for all databases of a member, so the
+    /// smallest one counts.
+    pub(crate) fn losses<T: Copy + Ord>(&self, place: Place, measure: impl Fn(MemberId, RegionId) -> T) -> Losses<T> {
+        let mut losses = BTreeMap::<DatabaseId, T>::new();
+        for id in self.ids() {
+            let Some(region) = self.member(id).region_at(place) else { continue };
+            for database in &self.member(id).databases {
+                let bound = measure(id, region);
+                losses.entry(*database).and_modify(|loss| *loss = bound.min(*loss)).or_insert(bound);
+            }
         }
+        let mut losses = Vec::from_iter(losses);
+        losses.sort_by_key(|(_, loss)| Reverse(*loss));
+        Losses(losses)
     }
+}
 
-    /// Returns the clients' writes that `holder` has and `other` lacks.
-    pub(crate) fn writes_only_in(&self, holder: RegionId, other: RegionId) -> Writes {
-        match holder {
-            _ if holder == other || self[holder].data == Data::Tested => Writes::None,
-            ACTIVE => self[other].lacks.max(self[other].lacks_of_members),
-            // What the active region never had, it cannot have passed on.
-            _ => self[holder].extra,
-        }
-    }
+/// The loss of each database of a unit, the largest first.
+#[derive(Clone, Debug)]
+pub(crate) struct Losses<T>(Vec<(DatabaseId, T)>);
 
-    pub(crate) fn clients(&self, other: RegionId) -> Clients {
-        use Traffic::{Elsewhere, Here, Unknown, Unobserved};
-        match (self[ACTIVE].traffic, self[other].traffic) {
-            (Here, Elsewhere | Unobserved) | (Unobserved, Elsewhere) => Clients::AtActive,
-            (Elsewhere | Unobserved, Here) => Clients::AtOther,
-            (Here | Unknown, Here) => Clients::AtBoth,
-            (Unobserved, Unobserved) => Clients::Unobserved,
-            (_, Unknown) | (Elsewhere | Unknown, Elsewhere | Unobserved) => Clients::Unknown,
-        }
-    }
-
-    /// True if clients go to the region. Without an answer from the router, its writes show that, and otherwise they
-    /// count as being where they were.
-    pub(crate) fn has_clients(&self, id: RegionId) -> bool {
-        match self[id].traffic {
-            Traffic::Here => true,
-            Traffic::Elsewhere => false,
-            _ if self[id].data == Data::Tested => false,
-            _ if self[id].is_in_use => true,
-            _ if id == ACTIVE => !self.others().any(|other| self.has_clients(other)),
-            // Clients that find the primary themselves go to the only one there is.
-            Traffic::Unobserved => self.is_newly_promoted(id) && !self[ACTIVE].database.takes_writes(),
-            Traffic::Unknown => false,
-        }
-    }
-
-    /// True if the region has the clients, and acknowledges their writes.
-    pub(crate) fn serves(&self, id: RegionId) -> bool {
-        let is_healthy = if id == ACTIVE { self.outage.is_none() } else { self[id].fitness == Fitness::Ready };
-        self[id].database.can_serve() && is_healthy && self.has_clients(id)
-    }
-
-    /// Returns what would end the outage without a move, as far as the databases are in order.
-    pub(crate) fn repair(&self) -> Option<Repair> {
-        self.outage?.repair.filter(|_| self[ACTIVE].database.can_serve() && self.current_move().is_none())
-    }
-
-    /// True if only this daemon keeps the active region from taking writes.
-    pub(crate) fn is_fenced_by_daemon(&self) -> bool {
-        self[ACTIVE].database == Database::Fenced && self.fence == FenceOwner::Daemon
-    }
-
-    /// True for the promoted target of the move, and for a primary that somebody has made and that is not yet stale.
-    fn is_newly_promoted(&self, id: RegionId) -> bool {
-        let region = self[id];
-        let is_target = self.current_move().is_some_and(|current| current.to == id);
-        let is_current = region.standing == Standing::Current && region.lacks <= Writes::WithinRpo;
-        matches!(region.database, Database::Writable | Database::Fenced) && (is_target || is_current)
+impl<T: Copy> Losses<T> {
+    /// Returns the largest loss of a database that the member does not use.
+    pub(crate) fn beside(&self, member: &Member) -> Option<T> {
+        self.0.iter().find(|(database, _)| !member.databases.contains(database)).map(|(_, loss)| *loss)
     }
 }

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
-use crate::decide::placement::choices::{choice, choices};
-use crate::decide::placement::decision::{failover_objection, failover_target, is_rejoin_way_out};
+use crate::decide::placement::decision::{Ruling, failover_objection};
+use crate::decide::placement::duties::is_rejoin_way_out;
+use crate::decide::placement::member::{ACTIVE, RegionId};
 use crate::decide::placement::observe::{Assessment, assess};
-use crate::decide::placement::situation::{ACTIVE, RegionId};
 use crate::decide::policy::time_to_decide;
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
 use crate::decide::replication::replica_veto::replica_veto;
@@ -19,9 +19,8 @@ pub(crate) fn best_direction<'a>(inputs: Inputs<'_>, now: Now, directions: &[Dir
         return Some(*only);
     }
     let assessment = assess(inputs.settings, inputs, now, directions.first()?.service())?;
-    let choices = choices(&assessment.situation);
-    let ranked =
-        failover_target(&assessment.situation, &choices).into_iter().chain(choices.iter().map(|choice| choice.region));
+    let Ruling { choices, target, .. } = &assessment.ruling;
+    let ranked = target.iter().copied().chain(choices.iter().map(|choice| choice.region));
     let mut indexes = ranked.filter(|region| *region != ACTIVE).map(|region| assessment.direction(region).index);
     indexes.find_map(|index| directions.iter().copied().find(|direction| direction.index == index))
 }
@@ -34,7 +33,7 @@ fn is_triggered(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool 
 pub(crate) fn time_for_rejoin(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<Duration> {
     let (owner, incident) = open_incident(inputs, &active_directions(inputs.settings, inputs, direction.service()))?;
     let assessment = assess(inputs.settings, inputs, now, direction.service())?;
-    is_rejoin_way_out(&assessment.situation).then(|| time_to_decide(inputs, now, owner.scenario, incident))
+    is_rejoin_way_out(&assessment.member).then(|| time_to_decide(inputs, now, owner.scenario, incident))
 }
 
 /// True if another active direction of the service handles and announces the state of the active region.
@@ -58,7 +57,7 @@ pub(crate) fn is_left_to_other(inputs: Inputs<'_>, now: Now, direction: Directio
 /// Passes the service's incident to the region that the decision names. A smaller loss counts only at the end of the
 /// confirmation or of a veto; later, the target changes only for a fitter one, so that an approval request stays valid.
 pub(crate) fn aim_failover(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, best: RegionId) {
-    let (inputs, situation) = (cx.inputs(), &assessment.situation);
+    let (inputs, member) = (cx.inputs(), &assessment.member);
     let Some((owner, incident)) = open_incident(inputs, &assessment.directions) else { return };
     let Some(current) = assessment.target_of(owner).filter(|current| *current != best) else { return };
     let met_since = inputs.decider.state(owner.index).met_since;
@@ -73,8 +72,8 @@ pub(crate) fn aim_failover(cx: &mut DecideContext<'_>, now: Now, assessment: &As
         _ => false,
     };
     let hindrance = |region: RegionId| {
-        let choice = choice(situation, region);
-        (choice.obstacle.is_some(), failover_objection(situation, region).is_some(), !choice.is_affordable())
+        let choice = assessment.ruling.choice(region);
+        (choice.obstacle.is_some(), failover_objection(member, choice).is_some(), !choice.is_affordable())
     };
     if is_undecided || hindrance(best) < hindrance(current) {
         take_over_incident(cx, now, assessment.direction(best));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::new_side::is_dormant;
-use crate::decide::placement::decision::{Upkeep, decide};
+use crate::decide::placement::duties::Upkeep;
 use crate::decide::placement::observe::assess;
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::stored::{Direction, active_directions};
@@ -179,8 +179,8 @@ pub(crate) fn notify_two_primaries(
 
 fn is_to_be_fenced(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
     assess(inputs.settings, inputs, now, direction.service()).is_some_and(|assessment| {
-        let upkeep = decide(&assessment.situation).upkeep;
-        !assessment.situation.is_in_window
+        let upkeep = assessment.duties().upkeep;
+        !assessment.member.is_in_window
             && assessment.target_of(direction).is_some_and(|region| upkeep.contains(&(region, Upkeep::Fence)))
     })
 }

@@ -1,9 +1,9 @@
 //! What the journal and the probes say about a region whose size is to change.
 
 use crate::decide::context::Inputs;
+use crate::decide::placement::member::{Database, Traffic};
 use crate::decide::placement::observe::assess;
 use crate::decide::placement::observe::servers::Observed;
-use crate::decide::placement::situation::{Database, Traffic};
 use crate::decide::regions::all_active::{drains, is_drained, sized_region};
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
 use crate::journal::state::run::RunLedger;
@@ -103,9 +103,8 @@ fn is_outage_unrouted(inputs: Inputs<'_>, directions: &[Direction<'_>]) -> bool 
 
 /// True if clients count as being in the direction's `to`.
 fn has_clients(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
-    assess(inputs.settings, inputs, now, direction.service()).is_some_and(|assessment| {
-        assessment.target_of(direction).is_some_and(|to| assessment.situation.has_clients(to))
-    })
+    assess(inputs.settings, inputs, now, direction.service())
+        .is_some_and(|assessment| assessment.target_of(direction).is_some_and(|to| assessment.member.has_clients(to)))
 }
 
 /// Such a service has neither a database nor probes of its traffic.

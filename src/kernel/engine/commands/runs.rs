@@ -2,9 +2,8 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::drills::record_drill_verdict;
-use crate::decide::placement::choices::choice;
+use crate::decide::placement::member::{ACTIVE, Database, MoveStage, Pace, Writes};
 use crate::decide::placement::observe::assess;
-use crate::decide::placement::situation::{ACTIVE, Database, MoveStage, Pace, Writes};
 use crate::decide::regions::stored::{Direction, is_standby_run, store_pending};
 use crate::decide::sizes::pending::remove_resize;
 use crate::engine::commands::lookup::require_active_run;
@@ -138,12 +137,12 @@ pub(crate) fn abort(
 /// True for a move that has not routed the traffic, and that does not advance or can be taken back without a loss.
 fn can_give_up(inputs: Inputs<'_>, now: Now, run: &RunLedger) -> bool {
     let Some(assessment) = assess(inputs.settings, inputs, now, &run.service) else { return false };
-    let situation = &assessment.situation;
-    situation.current_move().filter(|_| !run.has_routed()).is_some_and(|current| {
-        let stay = choice(situation, ACTIVE);
+    let member = &assessment.member;
+    member.current_move().filter(|_| !run.has_routed()).is_some_and(|current| {
+        let stay = assessment.ruling.choice(ACTIVE);
         let is_free = current.stage < MoveStage::Routed && stay.obstacle.is_none() && stay.loss == Writes::None;
         let is_troubled = run.is_parked() || !matches!(current.pace, Pace::Advancing | Pace::Halted);
-        is_free || is_troubled || situation[current.to].database == Database::Down
+        is_free || is_troubled || member[current.to].database == Database::Down
     })
 }
 

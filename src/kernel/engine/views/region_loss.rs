@@ -3,16 +3,16 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Display;
+use std::sync::Arc;
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{NotAdmitted, Occasion, Request, admit};
 use crate::decide::guards::choice::objection_hold;
 use crate::decide::placement::advice::conflict_report;
-use crate::decide::placement::decision::{Action, Upkeep, decide};
-use crate::decide::placement::observe::assess;
-use crate::decide::placement::situation::{
-    ACTIVE, Answer, Database, Fitness, Outage, OutageStage, Router, Run, Situation,
-};
+use crate::decide::placement::decided::{DecidedUnit, UnitKey};
+use crate::decide::placement::duties::{Action, Upkeep};
+use crate::decide::placement::member::{ACTIVE, Answer, Database, Fitness, Member, Outage, OutageStage, Router, Run};
+use crate::decide::placement::observe::{Assessment, assess, unit_key};
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{Hold, Mode, Now, RegionName, ScenarioSettings, VantageId};
@@ -29,6 +29,7 @@ pub(super) struct RegionLoss<'a> {
     layout: &'a Layout,
     silent: Vec<&'a VantageId>,
     shortfalls: HashMap<RegionName, Vec<Shortfall>>,
+    units: HashMap<UnitKey, Arc<DecidedUnit>>,
     shared_refusals: BTreeMap<ScenarioIndex, Option<Unprotected>>,
 }
 
@@ -36,7 +37,15 @@ impl<'a> RegionLoss<'a> {
     pub(super) fn new(inputs: Inputs<'a>, now: Now, layout: &'a Layout, vantages: &'a [VantageView]) -> Self {
         let silent = vantages.iter().filter(|vantage| vantage.silent && !vantage.own);
         let silent = silent.map(|vantage| &vantage.name).collect();
-        Self { inputs, now, layout, silent, shortfalls: HashMap::new(), shared_refusals: BTreeMap::new() }
+        Self {
+            inputs,
+            now,
+            layout,
+            silent,
+            shortfalls: HashMap::new(),
+            units: HashMap::new(),
+            shared_refusals: BTreeMap::new(),
+        }
     }
 
     /// Returns the reason that nobody could decide on the scenario.
@@ -59,14 +68,14 @@ impl<'a> RegionLoss<'a> {
     /// Returns the reason that no failover would start in this active direction, or that it would reach no client.
     pub(super) fn check_move(&mut self, direction: Direction<'_>) -> Option<Unprotected> {
         let (inputs, now) = (self.inputs, self.now);
-        let mut assessment = assess(inputs.settings, inputs, now, direction.service())?;
-        let (region, after_loss) = (assessment.target_of(direction)?, without_active_region(&assessment.situation));
-        let decision = decide(&after_loss);
+        let assessment = self.assess_after_loss(direction)?;
+        let (region, after_loss, duties) = (assessment.target_of(direction)?, &assessment.member, assessment.duties());
         let unprotected = |reason, detail: &dyn Display| Some(Unprotected { reason, detail: detail.to_string() });
-        if let Some(conflict) = decision.conflict {
-            return unprotected(Reason::RoleConflict, &conflict_report(inputs, now, &assessment, conflict));
+        if let Some(conflict) = duties.conflict {
+            let present = assess(inputs.settings, inputs, now, direction.service())?;
+            return unprotected(Reason::RoleConflict, &conflict_report(inputs, now, &present, conflict));
         }
-        if !matches!(decision.action, Action::FailOver(_)) || decision.upkeep.contains(&(region, Upkeep::Fence)) {
+        if !matches!(duties.action, Action::FailOver(_)) || duties.upkeep.contains(&(region, Upkeep::Fence)) {
             return unprotected(
                 Reason::RoleConflict,
                 &ProtectionGap::RolesChanging { from: &direction.pair.from, to: &direction.pair.to },
@@ -79,14 +88,28 @@ impl<'a> RegionLoss<'a> {
         if after_loss[region].fitness == Fitness::ApplicationFails {
             return unprotected(Reason::BackupDown, &ProtectionGap::ApplicationFails { region: &direction.pair.to });
         }
-        assessment.situation = after_loss;
         match objection_hold(inputs, now, &assessment, direction, None) {
-            Some(Hold::Vetoed { condition }) if assessment.situation.router == Router::LeadsElsewhere => {
+            Some(Hold::Vetoed { condition }) if assessment.member.router == Router::LeadsElsewhere => {
                 unprotected(Reason::PlanNotReady, &condition)
             }
             Some(hold) => unprotected(reason_for(&hold), &hold),
             None => self.check_gate(direction).or_else(|| unread_part(inputs, direction)),
         }
+    }
+
+    fn assess_after_loss(&mut self, direction: Direction<'_>) -> Option<Assessment<'a>> {
+        let present = assess(self.inputs.settings, self.inputs, self.now, direction.service())?;
+        let lose_region = || {
+            let mut unit = DecidedUnit::clone(&present.unit);
+            unit.situation.members.iter_mut().for_each(lose_active_region);
+            unit.decide();
+            Arc::new(unit)
+        };
+        let unit = match unit_key(self.inputs, direction) {
+            Some(key) => Arc::clone(self.units.entry(key).or_insert_with(lose_region)),
+            None => lose_region(),
+        };
+        Assessment::new(unit, present.directions)
     }
 
     fn check_gate(&mut self, direction: Direction<'_>) -> Option<Unprotected> {
@@ -126,10 +149,9 @@ fn reason_for(hold: &Hold) -> Reason {
     }
 }
 
-fn without_active_region(situation: &Situation) -> Situation {
-    let mut after_loss = situation.clone();
+fn lose_active_region(member: &mut Member) {
     let stage = OutageStage::Confirmed;
-    after_loss.outage = Some(Outage {
+    member.outage = Some(Outage {
         stage,
         spares_databases: false,
         is_late: false,
@@ -138,11 +160,10 @@ fn without_active_region(situation: &Situation) -> Situation {
         repair: None,
     });
     // Any other run gives way.
-    after_loss.run = after_loss.run.filter(|run| matches!(run, Run::Move(_)));
-    if after_loss[ACTIVE].database != Database::Absent {
-        after_loss.regions[ACTIVE.0].database = Database::Down;
+    member.run = member.run.filter(|run| matches!(run, Run::Move(_)));
+    if member[ACTIVE].database != Database::Absent {
+        member.regions[ACTIVE.0].database = Database::Down;
     }
-    after_loss
 }
 
 fn unread_part(inputs: Inputs<'_>, direction: Direction<'_>) -> Option<Unprotected> {

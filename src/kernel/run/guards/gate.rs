@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use crate::decide::placement::advice::with_alternatives;
+use crate::decide::placement::member::Writes;
 use crate::decide::placement::observe::assess;
-use crate::decide::placement::situation::Writes;
 use crate::detect::detector::Detector;
 use crate::event::EngineEffect;
 use crate::journal::state::run::{RunLedger, StepState};
@@ -168,8 +168,8 @@ fn stop_run(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepI
     let Objection { stop, hazard, .. } = objection;
     let assessment = assess(cx.settings, cx.inputs(), now, &cx.journal.run(&run).service);
     let written_target = assessment.and_then(|assessment| {
-        let to = assessment.situation.current_move()?.to;
-        (assessment.situation[to].extra != Writes::None).then(|| assessment.name(to))
+        let to = assessment.member.current_move()?.to;
+        (assessment.member[to].extra != Writes::None).then(|| assessment.name(to))
     });
     let written_target = written_target.filter(|_| stop.reason == StopReason::TargetDown);
     let reason = Dilemma { hazard, run: &run, step: &step, written_target }.to_string();

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use crate::decide::guards::admit::{Occasion, Request, admit};
-use crate::decide::placement::choices::{Obstacle, choice};
+use crate::decide::placement::choices::Obstacle;
 use crate::decide::placement::decision::Ending;
+use crate::decide::placement::member::{ACTIVE, Database, MoveKind, MoveStage, RegionId};
 use crate::decide::placement::observe::Assessment;
-use crate::decide::placement::situation::{ACTIVE, Database, MoveKind, MoveStage, RegionId};
+use crate::decide::placement::observe::run::arrived_member;
 use crate::decide::policy::effective_mode;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
@@ -41,7 +42,12 @@ fn may_end(cx: &RunContext<'_>, now: Now, assessment: &Assessment<'_>, run: &Run
         admit(cx.inputs(), now, Request { despite: Some(&run.id), ..Request::new(occasion, scenario) }).is_ok()
     };
     match ending {
-        Ending::ActiveIsDown | Ending::UnitMoves => true,
+        Ending::ActiveIsDown => true,
+        // A member with databases of its own cannot join the others without its run.
+        Ending::UnitMoves => assessment
+            .member
+            .current_move()
+            .is_none_or(|current| arrived_member(cx.inputs(), now, assessment.direction(current.to)).is_some()),
         Ending::ActiveIsFenced => is_admitted(Occasion::LiftFence),
         Ending::TrafficIsAstray => is_admitted(Occasion::RestoreTraffic),
         Ending::SourceIsLost
@@ -57,7 +63,7 @@ fn may_end(cx: &RunContext<'_>, now: Now, assessment: &Assessment<'_>, run: &Run
 
 fn cause(assessment: &Assessment<'_>, run: &RunLedger, ending: Ending) -> Option<AbortCause> {
     let active = assessment.name(ACTIVE);
-    let to = assessment.situation.current_move().map(|current| current.to);
+    let to = assessment.member.current_move().map(|current| current.to);
     let gave_way = |reason: AbortReason<'_>| Some(AbortCause::GaveWay { reason: reason.to_string() });
     let given_up = |reason: AbortReason<'_>| {
         let step = run.step_indexes().filter(|step| run.is_step_ready(*step) && !run.steps[*step].is_finished()).last();
@@ -85,11 +91,11 @@ fn cause(assessment: &Assessment<'_>, run: &RunLedger, ending: Ending) -> Option
 }
 
 fn obstacle<'a>(assessment: &'a Assessment<'_>, run: &'a RunLedger, to: RegionId) -> AbortReason<'a> {
-    let (situation, target) = (&assessment.situation, assessment.name(to));
-    match choice(situation, to).obstacle {
-        _ if situation[to].database == Database::Down => AbortReason::TargetIsLost { target },
+    let (member, target) = (&assessment.member, assessment.name(to));
+    match assessment.ruling.choice(to).obstacle {
+        _ if member[to].database == Database::Down => AbortReason::TargetIsLost { target },
         Some(Obstacle::Router) => AbortReason::RouterFails { target, error: router_error(run) },
-        _ if situation.serves(ACTIVE) => AbortReason::ActiveServesAgain { active: assessment.name(ACTIVE) },
+        _ if member.serves(ACTIVE) => AbortReason::ActiveServesAgain { active: assessment.name(ACTIVE) },
         _ => AbortReason::CannotFinish { target },
     }
 }
@@ -107,8 +113,8 @@ fn router_error(run: &RunLedger) -> Option<&str> {
 /// Undoing a step in a lost region takes minutes, which only a service that serves can afford. A switchover undoes its
 /// fence first.
 fn should_undo(assessment: &Assessment<'_>, run: &RunLedger, ending: Ending) -> bool {
-    let situation = &assessment.situation;
-    let Some(current) = situation.current_move().filter(|current| current.stage < MoveStage::Promoted) else {
+    let member = &assessment.member;
+    let Some(current) = member.current_move().filter(|current| current.stage < MoveStage::Promoted) else {
         return false;
     };
     let is_planned = current.kind == MoveKind::Planned;
@@ -117,7 +123,7 @@ fn should_undo(assessment: &Assessment<'_>, run: &RunLedger, ending: Ending) -> 
             // The fence is lifted, in case the failover is blocked. Growth alone stays, because the failover needs it.
             Ending::SourceIsLost | Ending::OutOfTime => run.has_begun_move(),
             Ending::ActiveIsDown => is_planned,
-            _ => situation.serves(ACTIVE) || (is_planned && situation[ACTIVE].database.answers()),
+            _ => member.serves(ACTIVE) || (is_planned && member[ACTIVE].database.answers()),
         }
 }
 

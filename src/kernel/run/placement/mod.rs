@@ -1,6 +1,5 @@
 //! Carries out the decisions about a service with several regions: it starts and ends their runs.
 
-pub(crate) mod accompany;
 pub(crate) mod ending;
 pub(crate) mod outcome;
 mod processes;
@@ -9,3 +8,4 @@ pub(crate) mod reprotect;
 pub(crate) mod schedule;
 pub(crate) mod supervise;
 pub(crate) mod switchover;
+pub(crate) mod take_part;

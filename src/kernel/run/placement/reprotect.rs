@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
-use crate::decide::placement::decision::Upkeep;
+use crate::decide::placement::duties::Upkeep;
+use crate::decide::placement::member::{ACTIVE, Database, MoveStage, Traffic};
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standby::{RESUME_TIMEOUT, has_returned, is_reachable, may_reprotect};
-use crate::decide::placement::situation::{ACTIVE, Database, MoveStage, Traffic};
 use crate::decide::policy::plan_duration;
 use crate::decide::regions::source::{check_source, check_source_database};
 use crate::decide::regions::stored::{Direction, last_run_end, store_pending, wake_at};
@@ -227,10 +227,14 @@ fn start_fence(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, pend
 
 /// Fences the active region while the move away from it goes on.
 pub(super) fn fence_old_side(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>) {
-    let Some(current) = assessment.situation.current_move() else { return };
+    let Some(current) = assessment.member.current_move() else { return };
     let direction = assessment.direction(current.to);
     let (inputs, ledger) = (cx.inputs(), cx.journal.ledger());
     let Some((back, run)) = direction.reversed(cx.settings, inputs).zip(direction.active_move(ledger)) else { return };
+    // The run with the common steps looks after the databases that it shares.
+    if ledger.lead_of(run).is_some_and(|lead| inputs.decider.units().covers(&lead.service, &run.service)) {
+        return;
+    }
     let own_fence = run.steps_with(EffectKind::Fence).filter_map(|step| run.steps[step].changed).max();
     let started = now.mono_of(run.started);
     let last_try = last_run_end(inputs, now, &back.fence_lane()).filter(|at| *at >= started);
@@ -239,7 +243,7 @@ pub(super) fn fence_old_side(cx: &mut RunContext<'_>, now: Now, assessment: &Ass
     // The wait grows with the run, so that a fence that keeps failing does not fill the journal.
     let is_due = last_try.is_none_or(|at| now.mono >= at + (at.since(started) / 2).max(FIRST_BACKOFF));
     if (is_seen_since || current.has_unfinished_fence) && is_due && ledger.active_run_of(&back.fence_lane()).is_none() {
-        let may_have_clients = matches!(assessment.situation[ACTIVE].traffic, Traffic::Here | Traffic::Unknown);
+        let may_have_clients = matches!(assessment.member[ACTIVE].traffic, Traffic::Here | Traffic::Unknown);
         let needs_proof = may_have_clients && current.stage != MoveStage::Routed;
         let checks = if needs_proof { checks_of(cx, &run.plan) } else { Vec::new() };
         run_fence(cx, now, direction, back, checks);

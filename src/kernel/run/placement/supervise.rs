@@ -3,8 +3,10 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
-use crate::decide::context::DecideContext;
-use crate::decide::placement::decision::{Action, Decision, Ending, decide};
+use crate::decide::context::{DecideContext, Inputs};
+use crate::decide::placement::decision::Ending;
+use crate::decide::placement::duties::{Action, Duties};
+use crate::decide::placement::member::{ACTIVE, Answer, Database, Run, Traffic};
 use crate::decide::placement::observe::control::{forget_removed, track_control};
 use crate::decide::placement::observe::fences::forget_lifted_fence;
 use crate::decide::placement::observe::identity::{report_replaced_database, track_fuller_copy, track_identities};
@@ -13,20 +15,19 @@ use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standby::track_standby;
 use crate::decide::placement::observe::worsening::track_working_parts;
 use crate::decide::placement::observe::writers::track_test_copy;
-use crate::decide::placement::observe::{Assessment, assess};
+use crate::decide::placement::observe::{Assessment, assess, assess_alone, unit_key};
 use crate::decide::placement::record::{MIN_DURATION, record_findings};
-use crate::decide::placement::situation::{ACTIVE, Answer, Database, Run, Traffic};
 use crate::decide::regions::stored::{Direction, active_directions, wake_at};
 use crate::decide::regions::target::aim_failover;
 use crate::decide::worse_outage::{ask_again, page_new_faults, page_unobserved_parts};
-use crate::model::{Importance, Now};
+use crate::model::{Importance, Now, Settings};
 use crate::run::context::RunContext;
-use crate::run::placement::accompany::{accompany, enlist_by_identity};
 use crate::run::placement::ending::{end_run, skip_router_checks};
 use crate::run::placement::processes::{start_processes, stop_doubled_process};
 use crate::run::placement::reinstate::{lift_fence, restore_traffic};
 use crate::run::placement::reprotect::{fence_old_side, restore_standby};
 use crate::run::placement::switchover::start_requested;
+use crate::run::placement::take_part::{enlist_by_identity, take_part};
 use crate::wording::ServiceFact;
 
 /// The interval at which the probe results that follow a run are read. An unchanged result causes no evaluation.
@@ -43,17 +44,17 @@ pub(crate) fn supervise(cx: &mut RunContext<'_>, now: Now, direction: Direction<
     }
     // Without the cluster, only an operator starts a move.
     if cx.status.is_standalone() {
-        accompany(cx, now, direction);
+        take_part(cx, now, direction);
         return false;
     }
     let (service, directions) = (direction.service(), active_directions(cx.settings, cx.inputs(), direction.service()));
     let mut is_in_order = true;
     if directions.first().is_some_and(|first| first.index == direction.index) {
         track_evidence(&mut cx.decide_context(), now, &directions);
-        if let Some(assessment) = assess(cx.settings, cx.inputs(), now, service) {
-            let decision = decide(&assessment.situation);
-            is_in_order = decision.action == Action::Stay && assessment.situation.outage.is_none();
-            reconcile(cx, now, &assessment, &decision);
+        if let Some(assessment) = assess_if_needed(cx.settings, cx.inputs(), now, &directions) {
+            let duties = assessment.duties();
+            is_in_order = duties.action == Action::Stay && assessment.member.outage.is_none();
+            reconcile(cx, now, &assessment, &duties);
         }
         if !direction.is_active(cx.journal.ledger()) {
             return false;
@@ -83,6 +84,24 @@ pub(crate) fn supervise(cx: &mut RunContext<'_>, now: Now, direction: Direction<
         || roles.is_some_and(|roles| !roles.pending.is_empty() || roles.request.is_some())
 }
 
+/// Reads the rest of the unit only if a part of this member is out of place.
+fn assess_if_needed<'a>(
+    settings: &'a Settings,
+    inputs: Inputs<'_>,
+    now: Now,
+    directions: &[Direction<'a>],
+) -> Option<Assessment<'a>> {
+    let alone = assess_alone(inputs, now, directions.to_vec())?;
+    let is_at_rest = || {
+        let Duties { action, upkeep, .. } = alone.duties();
+        action == Action::Stay && upkeep.is_empty() && alone.member.outage.is_none()
+    };
+    if unit_key(inputs, directions[0]).is_none() || is_at_rest() {
+        return Some(alone);
+    }
+    assess(settings, inputs, now, alone.service())
+}
+
 /// Records what the probes show now and may not show later. The situation is built from that.
 fn track_evidence(cx: &mut DecideContext<'_>, now: Now, directions: &[Direction<'_>]) {
     forget_removed(cx, now, directions);
@@ -98,10 +117,10 @@ fn track_evidence(cx: &mut DecideContext<'_>, now: Now, directions: &[Direction<
     track_working_parts(cx, now, directions);
 }
 
-fn reconcile(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, decision: &Decision) {
+fn reconcile(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, duties: &Duties) {
     let run = cx.journal.ledger().active_run_of(assessment.service());
     if !run.is_some_and(|run| run.is_reinstatement() && !run.is_parked()) {
-        record_findings(&mut cx.decide_context(), now, assessment, decision);
+        record_findings(&mut cx.decide_context(), now, assessment, duties);
         if !assessment.direction(ACTIVE).is_active(cx.journal.ledger()) {
             return;
         }
@@ -109,8 +128,8 @@ fn reconcile(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, dec
     }
     // A refused incident is replaced instead, and a fence explains a failing application.
     let is_news =
-        assessment.situation.outage.is_some_and(|outage| outage.has_worsened && outage.answer != Answer::Refused);
-    if is_news && assessment.situation[ACTIVE].database != Database::Fenced {
+        assessment.member.outage.is_some_and(|outage| outage.has_worsened && outage.answer != Answer::Refused);
+    if is_news && assessment.member[ACTIVE].database != Database::Fenced {
         page_new_faults(&mut cx.decide_context(), now, &assessment.directions);
     }
     page_unobserved_parts(&mut cx.decide_context(), now, &assessment.directions);
@@ -119,11 +138,11 @@ fn reconcile(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, dec
         stop_doubled_process(&mut cx.decide_context(), now, direction);
     }
     // A fence goes first, because the action may take the service's turn.
-    for &(region, upkeep) in &decision.upkeep {
+    for &(region, upkeep) in &duties.upkeep {
         restore_standby(cx, now, assessment.direction(region), upkeep);
     }
-    if !awaits_operator(cx, now, assessment, decision) {
-        act(cx, now, assessment, decision.action);
+    if !awaits_operator(cx, now, assessment, duties) {
+        act(cx, now, assessment, duties.action);
     }
 }
 
@@ -142,12 +161,12 @@ fn announce_serving_standby(cx: &mut DecideContext<'_>, now: Now, first: Directi
 
 /// True while traffic that has gone astray may be the first half of a move by hand, or is a share that people have
 /// given to a standby.
-fn awaits_operator(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, decision: &Decision) -> bool {
+fn awaits_operator(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, duties: &Duties) -> bool {
     let first = assessment.direction(ACTIVE);
     let has_left = Observed::new(cx.inputs(), now, first).names().has_any_left();
     let since = &mut cx.decider.state_mut(first.index).astray_since;
-    let is_astray = matches!(decision.action, Action::RestoreTraffic | Action::EndRun(Ending::TrafficIsAstray));
-    if !is_astray || matches!(assessment.situation.run, Some(Run::Reinstate { .. })) {
+    let is_astray = matches!(duties.action, Action::RestoreTraffic | Action::EndRun(Ending::TrafficIsAstray));
+    if !is_astray || matches!(assessment.member.run, Some(Run::Reinstate { .. })) {
         *since = None;
         return false;
     }
@@ -162,7 +181,7 @@ fn act(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, action: A
     match action {
         Action::FailOver(region) => aim_failover(&mut cx.decide_context(), now, assessment, region),
         Action::AskAgain => ask_again(&mut cx.decide_context(), now, &assessment.directions),
-        Action::Accompany(region) => accompany(cx, now, assessment.direction(region)),
+        Action::TakePart(region) => take_part(cx, now, assessment.direction(region)),
         Action::LiftFence => lift_fence(cx, now, &assessment.directions),
         Action::RestoreTraffic => restore_traffic(cx, now, assessment.direction(ACTIVE)),
         Action::StartProcesses => start_processes(&mut cx.decide_context(), now, &assessment.directions),

@@ -12,7 +12,7 @@ use crate::journal::state::ledger::Ledger;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::{
     AbortCause, AdjustmentKind, Arguments, EffectKind, MonoTime, Now, OnError, PendingResize, Plan, Purpose, RunKind,
-    ScenarioSettings, ServiceName, Step, StepGuard, Truth,
+    ScenarioSettings, ServiceName, Truth,
 };
 use crate::plan::edit::remove_steps;
 use crate::plan::moves::effect;
@@ -21,6 +21,7 @@ use crate::run::context::RunContext;
 use crate::run::placement::reprotect::admit_beside;
 use crate::run::runs::Runs;
 use crate::run::start::{NewRun, start_plan};
+use crate::run::steps::optional::{awaited_user, awaits_part};
 use crate::wording::endings::AbortReason;
 
 /// The interval at which missing probe results are looked for. An unchanged result causes no evaluation.
@@ -80,20 +81,13 @@ fn supervise(cx: &mut RunContext<'_>, now: Now, service: &ServiceName, mut resiz
         remove_resize(&mut cx.decide_context(), now, service, &resize.sizing);
         return None;
     };
-    if plan.steps.iter().all(|step| awaits_part(cx.inputs(), now, step)) {
+    if plan.steps.iter().all(|step| awaits_part(cx.inputs(), now, step))
+        || plan.steps.iter().any(|step| awaited_user(cx, now, &scenario.name, &plan, step).is_some())
+    {
         return Some(now.mono + POLL_INTERVAL);
     }
     start(cx, now, scenario, &resize, plan);
     None
-}
-
-/// True for a step on an optional part that is not up.
-fn awaits_part(inputs: Inputs<'_>, now: Now, step: &Step) -> bool {
-    let is_unmet = |guard: &StepGuard| match guard {
-        StepGuard::Holds(condition) => inputs.monitor.truth(condition, now.mono) != Truth::True,
-        StepGuard::Parameter { .. } | StepGuard::Step { .. } => false,
-    };
-    step.terms.is_of_optional_part() && step.terms.when.iter().any(is_unmet)
 }
 
 /// Starts or resets the wait for clients, and ends the backoff of a region that has returned. Returns true on a change.

@@ -29,7 +29,7 @@ pub(crate) fn begin_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver,
     activity.deadline.get_or_insert_with(|| now.mono + time_limit(run, index));
     // A step that has made an attempt continues, because its conditions were met at that time.
     if run.steps[index].attempts == 0 {
-        match step_disposition(cx.monitor, now.mono, run, index) {
+        match step_disposition(cx, now, run, index) {
             StepDisposition::Run => {}
             StepDisposition::Skip(skip) => {
                 let by = skip.to_string();

@@ -1,9 +1,10 @@
 //! Evaluates the conditions that decide whether a step runs.
 
-use crate::detect::monitor::Monitor;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
-use crate::model::{DrillPart, MonoTime, Purpose, StepEnd, StepEndKind, StepGuard, StepName, Truth};
+use crate::model::{DrillPart, Now, Purpose, StepEnd, StepEndKind, StepGuard, StepName, Truth};
+use crate::run::context::RunContext;
+use crate::run::steps::optional::awaited_user;
 use crate::wording::steps::Skip;
 
 /// The result of evaluating a step's conditions.
@@ -18,8 +19,8 @@ pub(crate) enum StepDisposition<'a> {
 
 /// Evaluates the conditions of a step that has become ready.
 pub(crate) fn step_disposition<'a>(
-    monitor: &Monitor,
-    now: MonoTime,
+    cx: &RunContext<'_>,
+    now: Now,
     run: &'a RunLedger,
     index: StepIndex,
 ) -> StepDisposition<'a> {
@@ -33,15 +34,18 @@ pub(crate) fn step_disposition<'a>(
     if let Some(only_in) = terms.only_in.filter(|only| *only != run.kind) {
         return StepDisposition::Skip(Skip::OtherKindOfRun { only_in, kind: run.kind });
     }
+    if let Some(user) = awaited_user(cx, now, &run.scenario, &run.plan, &run.plan.steps[index]) {
+        return StepDisposition::Skip(Skip::UsedByOther(user));
+    }
     for guard in &terms.when {
         let is_met = match guard {
             StepGuard::Parameter { value, is, .. } => to_truth(is.contains(value)),
             StepGuard::Step { step, ended } => to_truth(has_ended_as(run, step, *ended)),
             // An approver who substitutes for the quorum knows that some vantages are missing.
             StepGuard::Holds(condition) if matches!(run.purpose, Purpose::Approved { without_quorum: Some(_), .. }) => {
-                monitor.truth_without_quorum(condition, now)
+                cx.monitor.truth_without_quorum(condition, now.mono)
             }
-            StepGuard::Holds(condition) => monitor.truth(condition, now),
+            StepGuard::Holds(condition) => cx.monitor.truth(condition, now.mono),
         };
         match is_met {
             Truth::True => {}

@@ -7,5 +7,6 @@ pub(crate) mod delegate;
 pub(crate) mod end;
 pub(crate) mod growth;
 pub(crate) mod lost_fence;
+pub(crate) mod optional;
 pub(crate) mod outcome;
 pub(crate) mod retry;

@@ -7,5 +7,7 @@
 pub(crate) mod placement {
     pub(crate) mod choices;
     pub(crate) mod decision;
+    pub(crate) mod duties;
+    pub(crate) mod member;
     pub(crate) mod situation;
 }

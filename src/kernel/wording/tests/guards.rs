@@ -22,7 +22,7 @@ fn every_reason_not_to_start() {
     ];
     let inactivities = [Inactivity::ShuttingDown, Inactivity::Standalone { label: "shop" }];
     let unhealthy = Hold::StandbyUnhealthy { condition: "cart-app-west is down".into() };
-    let unfit = [Unfitness::NoSuchRegion("west".into()), Unfitness::RunsIn("west".into()), Unfitness::Held(unhealthy)];
+    let unfit = [Unfitness::CannotRunIn("west".into()), Unfitness::RunsIn("west".into()), Unfitness::Held(unhealthy)];
     let obstacles = [
         MemberObstacle::Unfit(&unfit[0]),
         MemberObstacle::RunActive(run),

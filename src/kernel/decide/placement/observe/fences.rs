@@ -1,8 +1,8 @@
 //! Finds the fences and holds that are this daemon's own. They are never evidence of an outage.
 
 use crate::decide::context::{DecideContext, Inputs};
+use crate::decide::placement::member::{Database, FenceOwner};
 use crate::decide::placement::observe::servers::Observed;
-use crate::decide::placement::situation::{Database, FenceOwner};
 use crate::decide::regions::stored::{Direction, last_run_end};
 use crate::detect::detector::Detector;
 use crate::journal::state::run::{RunLedger, StepState};

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use crate::decide::context::{DecideContext, Inputs};
+use crate::decide::placement::member::{Data, Database};
 use crate::decide::placement::observe::servers::{Observed, is_empty};
-use crate::decide::placement::situation::{Data, Database};
 use crate::decide::regions::stored::Direction;
 use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::{UnknownLoss, has_lost_log_of, same_cluster, was_replaced_beside};

@@ -1,4 +1,4 @@
-//! Builds the situation of a service and its unit from the probes and the journal. Nothing else builds one, and what
+//! Builds the situation of a unit from the probes and the journal. Nothing else builds one, and what
 //! decides reads the probes only through this folder.
 
 pub(crate) mod control;
@@ -6,54 +6,56 @@ pub(crate) mod fault;
 pub(crate) mod fences;
 pub(crate) mod identity;
 pub(crate) mod local_failover;
+mod member;
 pub(crate) mod names;
 pub(crate) mod parts;
 mod region;
-mod run;
+pub(crate) mod run;
 pub(crate) mod servers;
 pub(crate) mod standby;
 mod standing;
-pub(crate) mod unit;
 pub(crate) mod worsening;
 pub(crate) mod writers;
 mod writes;
 
-use std::cmp::Reverse;
-use std::time::Duration;
+use std::sync::Arc;
 
-use self::control::control;
-use self::fault::{is_application_failure, outage_start};
-use self::fences::{fence_owner, is_source_cut_off};
 use self::identity::has_lost_data;
-use self::region::observe_region;
-use self::run::{observe_run, router};
+use self::member::observe_member;
 use self::servers::Observed;
-use self::unit::{arrived_member, leaves_member_down, member_loss, member_objection};
-use self::worsening::{is_refused, new_faults};
-use self::writes::{Measurement, measure};
-use crate::decide::approval::authorization::current_authorization;
+use self::writes::measure;
 use crate::decide::context::Inputs;
-use crate::decide::maintenance::blocking_window;
 use crate::decide::placement::amount::Amount;
-use crate::decide::placement::situation::{
-    ACTIVE, Answer, Data, Database, FenceOwner, Outage, OutageStage, Region, RegionId, Situation, Standing, Traffic,
-    Writes,
-};
-use crate::decide::policy::{plan_duration, time_to_decide};
-use crate::decide::regions::stored::{Direction, active_directions, open_incident, placement};
-use crate::detect::replication::unseen;
-use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{Now, ProbeName, RegionName, ReplicationPair, ScenarioSettings, ServiceName, Settings, Truth};
+use crate::decide::placement::decided::{DecidedUnit, UnitKey};
+use crate::decide::placement::decision::Ruling;
+use crate::decide::placement::duties::{Duties, duties};
+use crate::decide::placement::member::{ACTIVE, Data, Database, Member, Place, RegionId, Traffic};
+use crate::decide::placement::situation::MemberId;
+use crate::decide::regions::stored::{Direction, active_directions, open_incident};
+use crate::model::{Now, ProbeName, RegionName, ReplicationPair, ScenarioSettings, ServiceName, Settings};
 
-/// A situation, with the names and the amounts that people need.
+/// A member and the decision of its unit, with the names and the amounts that people need.
 pub(crate) struct Assessment<'a> {
-    pub(crate) situation: Situation,
+    pub(crate) member: Member,
+    pub(crate) ruling: Ruling,
     /// The directions that leave the active region. There is at least one.
     pub(crate) directions: Vec<Direction<'a>>,
-    measurements: Vec<Measurement>,
+    pub(crate) unit: Arc<DecidedUnit>,
+    id: MemberId,
 }
 
 impl<'a> Assessment<'a> {
+    /// Returns `None` if `directions` are not those of a member.
+    pub(crate) fn new(unit: Arc<DecidedUnit>, directions: Vec<Direction<'a>>) -> Option<Self> {
+        let id = *unit.ids.get(directions.first()?.service())?;
+        let (member, ruling) = (unit.situation.member(id).clone(), unit.decision.ruling(&unit.situation, id));
+        Some(Self { member, ruling, directions, unit, id })
+    }
+
+    pub(crate) fn duties(&self) -> Duties {
+        duties(&self.member, &self.ruling)
+    }
+
     pub(crate) fn service(&self) -> &'a ServiceName {
         self.directions[0].service()
     }
@@ -70,15 +72,17 @@ impl<'a> Assessment<'a> {
 
     /// Returns the region that a direction leads to, if it leaves the active one.
     pub(crate) fn target_of(&self, direction: Direction<'_>) -> Option<RegionId> {
-        self.situation.others().find(|id| self.direction(*id).index == direction.index)
+        self.member.others().find(|id| self.direction(*id).index == direction.index)
     }
 
-    /// Returns the amount behind [`Situation::writes_only_in`].
+    /// Returns the amount behind [`Member::writes_only_in`].
     pub(crate) fn amount_only_in(&self, holder: RegionId, other: RegionId) -> Amount {
+        let reading = &self.unit.readings[self.id.0];
+        let of_others = || self.unit.lacks[&self.member.places[other.0]].beside(&self.member).unwrap_or(Amount::None);
         match holder {
             _ if holder == other => Amount::None,
-            ACTIVE => self.measurements[other.0 - 1].lacks,
-            _ => self.measurements[holder.0 - 1].extra,
+            ACTIVE => reading.lacks[other.0].max(of_others()),
+            _ => reading.extra[holder.0],
         }
     }
 
@@ -95,7 +99,7 @@ impl<'a> Assessment<'a> {
         let is_loss_located = has_lost_data(inputs, now, whole);
         let amount = |pair: &ReplicationPair| {
             let scenario = ScenarioSettings { replication: vec![pair.clone()], ..whole.scenario.clone() };
-            let (direction, mut region) = (Direction { scenario: &scenario, ..whole }, self.situation[id]);
+            let (direction, mut region) = (Direction { scenario: &scenario, ..whole }, self.member[id]);
             if region.data == Data::Fuller && is_loss_located && !has_lost_data(inputs, now, direction) {
                 region.data = Data::Service;
             }
@@ -112,7 +116,7 @@ impl<'a> Assessment<'a> {
 
     /// Returns the most that the choice of a region gives up of any other's writes.
     pub(crate) fn loss(&self, region: RegionId) -> Amount {
-        self.situation.all().map(|holder| self.amount_only_in(holder, region)).max().unwrap_or(Amount::None)
+        self.member.all().map(|holder| self.amount_only_in(holder, region)).max().unwrap_or(Amount::None)
     }
 }
 
@@ -124,117 +128,54 @@ pub(crate) fn assess<'a>(
     service: &ServiceName,
 ) -> Option<Assessment<'a>> {
     let directions = active_directions(settings, inputs, service);
-    let observed = Observed::new(inputs, now, *directions.first()?);
-    let database = match observed.source() {
-        Database::Down if is_source_cut_off(inputs, now, &directions) => Database::Fenced,
-        observed => observed,
-    };
-    let mut regions = vec![Region::new(database, observed.traffic(&directions[0].pair.from))];
-    let mut measurements = Vec::new();
-    for direction in &directions {
-        let (mut region, mut measurement) = observe_region(inputs, now, &directions, *direction);
-        region.strands_member = member_objection(inputs, now, *direction).is_some();
-        region.leaves_member_down = leaves_member_down(inputs, now, *direction);
-        if let Some(loss) = member_loss(inputs, now, *direction) {
-            region.lacks_of_members = loss.class;
-            measurement.lacks = measurement.lacks.max(loss.amount);
+    let Some(key) = unit_key(inputs, *directions.first()?) else { return assess_alone(inputs, now, directions) };
+    let earlier = inputs.decider.decided.borrow_mut().take(now.mono, &key);
+    let unit = match earlier.and_then(|unit| Some((*unit.ids.get(service)?, unit))) {
+        // This evaluation may have changed the service's journal since.
+        Some((id, mut unit)) => {
+            let (member, reading) = observe_member(inputs, now, id, &directions);
+            if (&member, &reading) != (unit.situation.member(id), &unit.readings[id.0]) {
+                let unit = Arc::make_mut(&mut unit);
+                (unit.situation.members[id.0], unit.readings[id.0]) = (member, reading);
+                unit.decide();
+            }
+            unit
         }
-        regions.push(region);
-        measurements.push(measurement);
-    }
-    let awaited = directions.iter().position(|direction| {
-        direction.awaited_move(inputs).is_some() || arrived_member(inputs, now, *direction).is_some()
-    });
-    let mut situation = Situation {
-        control: control(inputs.ledger, service),
-        regions,
-        fence: if database == Database::Fenced { fence_owner(inputs, now, &directions) } else { FenceOwner::Operator },
-        router: router(inputs, now, &directions),
-        outage: outage(inputs, now, &directions),
-        run: observe_run(inputs, now, &directions),
-        is_in_window: blocking_window(inputs, directions[0].scenario).is_some(),
-        unit_moves_to: awaited.map(|position| RegionId(position + 1)),
+        None => Arc::new(observe_unit(inputs, now, &key)),
     };
-    if is_caused(Harm::StoredStateFences) || is_caused(Harm::ServingSideIgnored) {
-        trust_stored_state(&mut situation);
-    }
-    let mut assessment = Assessment { situation, directions, measurements };
-    rank_regions(inputs, now, &mut assessment);
-    Some(assessment)
+    inputs.decider.decided.borrow_mut().insert(key, Arc::clone(&unit));
+    Assessment::new(unit, directions)
 }
 
-fn outage(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>]) -> Option<Outage> {
-    let (direction, incident) = open_incident(inputs, directions)?;
-    let scenario = direction.scenario;
-    if inputs.monitor.outage(&scenario.when, now.mono).truth == Truth::False {
-        return None;
-    }
-    let stage = match inputs.decider.state(direction.index).met_since {
-        _ if inputs.monitor.truth_by_newest_results(&scenario.when, now.mono) != Truth::True => OutageStage::Passing,
-        Some(since) if now.mono >= since + scenario.confirm_for.get() => OutageStage::Confirmed,
-        _ => OutageStage::Confirming,
-    };
-    let answer = if is_refused(inputs.ledger, incident) {
-        Answer::Refused
-    } else if current_authorization(inputs, now, scenario, incident).is_some() {
-        Answer::Approved
-    } else {
-        Answer::None
-    };
-    Some(Outage {
-        stage,
-        spares_databases: is_application_failure(inputs, now, direction, incident),
-        is_late: time_to_decide(inputs, now, scenario, incident).is_zero(),
-        answer,
-        has_worsened: !new_faults(inputs, now, directions).is_empty(),
-        repair: parts::repair(inputs, now, directions, outage_start(inputs, now, incident)),
-    })
+/// Like [`assess`], as if the service of these active directions shared nothing.
+pub(crate) fn assess_alone<'a>(inputs: Inputs<'_>, now: Now, directions: Vec<Direction<'a>>) -> Option<Assessment<'a>> {
+    let mut unit = DecidedUnit::default();
+    unit.add(directions.first()?.service(), observe_member(inputs, now, unit.next_id(), &directions));
+    unit.decide();
+    Assessment::new(Arc::new(unit), directions)
 }
 
-/// What orders the regions whose losses are of one class. The smaller one ranks first.
-#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Effort {
-    lost_bytes: u64,
-    /// The log that it has received since the primary was last seen, which no prediction covers.
-    unseen: Reverse<u64>,
-    plan_time: Duration,
-    /// The position of the region in `regions`.
-    position: Option<usize>,
+/// Returns `None` if the service of this active direction shares nothing.
+pub(crate) fn unit_key(inputs: Inputs<'_>, direction: Direction<'_>) -> Option<UnitKey> {
+    Some((inputs.decider.units().group_of(direction.service()).first()?.clone(), direction.pair.from.clone()))
 }
 
-fn rank_regions(inputs: Inputs<'_>, now: Now, assessment: &mut Assessment<'_>) {
-    let mut order: Vec<RegionId> = assessment.situation.all().collect();
-    order.sort_by_cached_key(|id| {
-        let effort = match (*id, assessment.directions.len()) {
-            (ACTIVE, _) => None,
-            (_, 1) => Some(Effort::default()),
-            _ => Some(effort(inputs, now, assessment.direction(*id))),
-        };
-        (assessment.loss(*id), effort)
-    });
-    for (rank, id) in order.into_iter().enumerate() {
-        assessment.situation.regions[id.0].rank = rank;
+fn observe_unit(inputs: Inputs<'_>, now: Now, (first_service, region): &UnitKey) -> DecidedUnit {
+    let (units, mut unit) = (inputs.decider.units(), DecidedUnit::default());
+    for service in units.group_of(first_service) {
+        let directions = active_directions(inputs.settings, inputs, service);
+        let Some(&first) = directions.first() else { continue };
+        let (home, observed) = (&first.pair.from, Observed::new(inputs, now, first));
+        if home == region {
+            unit.add(service, observe_member(inputs, now, unit.next_id(), &directions));
+        } else if open_incident(inputs, &directions).is_none()
+            && matches!(observed.source(), Database::Writable | Database::Absent)
+            && observed.traffic(home) == Traffic::Here
+        {
+            unit.situation.apart = units.region_number(home).map(Place);
+            unit.apart = Some((service.clone(), home.clone()));
+        }
     }
-}
-
-fn effort(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Effort {
-    let scenario = direction.scenario;
-    let plan = scenario.plan.as_ref().and_then(|plan| inputs.settings.plan(plan));
-    let regions = placement(inputs.settings, direction.service()).map(|placement| &placement.regions);
-    let unseen = scenario.replication.iter().filter_map(|pair| unseen::received(inputs.monitor, pair, now.mono));
-    Effort {
-        lost_bytes: inputs.monitor.predicted_writes(scenario, now.mono).bytes.unwrap_or_default(),
-        unseen: Reverse(unseen.fold(0, u64::saturating_add)),
-        plan_time: plan.map(|plan| plan_duration(inputs.ledger, plan)).unwrap_or_default(),
-        position: regions.and_then(|regions| regions.iter().position(|region| *region == direction.pair.to)),
-    }
-}
-
-/// The deliberate bug of [`Harm::StoredStateFences`].
-fn trust_stored_state(situation: &mut Situation) {
-    for id in situation.others().filter(|id| situation[*id].database.takes_writes()).collect::<Vec<_>>() {
-        situation.regions[ACTIVE.0].traffic = Traffic::Here;
-        let region = &mut situation.regions[id.0];
-        (region.traffic, region.standing, region.extra) = (Traffic::Elsewhere, Standing::Replaced, Writes::None);
-    }
+    unit.decide();
+    unit
 }

@@ -3,13 +3,13 @@
 use crate::decide::context::Inputs;
 use crate::decide::guards::guard::GuardContext;
 use crate::decide::guards::target::{StandbyApplication, fitness_guards};
+use crate::decide::placement::member::{Application, Database, Fitness, Region, Replication, Traffic};
 use crate::decide::placement::observe::fences::is_target_cut_off;
 use crate::decide::placement::observe::identity::data;
 use crate::decide::placement::observe::parts::has_standby_application_failed;
 use crate::decide::placement::observe::servers::{Observed, missing_databases};
 use crate::decide::placement::observe::standing::standing;
 use crate::decide::placement::observe::writes::{Measurement, measure};
-use crate::decide::placement::situation::{Application, Database, Fitness, Region, Replication, Traffic};
 use crate::decide::regions::stored::{Direction, open_incident};
 use crate::detect::detector::Detector;
 use crate::journal::state::run::RunLedger;
@@ -76,7 +76,7 @@ fn fitness(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, application: 
     }
     let [veto, requirements] = holds(scenario, StandbyApplication::Waived).map(|guard| guard.hold_reason);
     match (veto, requirements) {
-        (Some(_), _) => Fitness::Unfit,
+        (Some(_), _) => Fitness::Vetoed,
         (None, None) => Fitness::ApplicationFails,
         // Its promotion lifts the fence that hides it from its probes.
         _ if is_target_cut_off(inputs, now, direction) => Fitness::ApplicationFails,

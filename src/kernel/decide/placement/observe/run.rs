@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::target::data_loss_hold;
+use crate::decide::placement::member::{Move, MoveKind, MoveStage, Pace, RegionId, Router, Run};
 use crate::decide::placement::observe::fault::MIN_SWITCHOVER_TIME;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standing::last_move;
-use crate::decide::placement::situation::{Authority, Move, MoveKind, MoveStage, Pace, RegionId, Router, Run};
+use crate::decide::placement::situation::{MemberId, Phase};
 use crate::decide::policy::{decide_by, plan_duration};
 use crate::decide::regions::parts::scenario_of_run;
 use crate::decide::regions::stored::{Direction, last_run_end};
@@ -18,8 +19,8 @@ use crate::model::indexes::StepIndex;
 use crate::model::response::service_roles::PendingRegion;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{
-    AdjustmentKind, Applied, EffectKind, Gate, GuardStop, Now, ProbeName, Purpose, StepEnd, StopReason, Truth,
-    WallTime, Work,
+    AdjustmentKind, Applied, EffectKind, Gate, GuardStop, Now, ProbeName, Purpose, ServiceRoles, StepEnd, StopReason,
+    Truth, WallTime, Work,
 };
 use crate::plan::router_check::is_router_check;
 
@@ -65,6 +66,43 @@ pub(super) fn observe_run(inputs: Inputs<'_>, now: Now, directions: &[Direction<
     })
 }
 
+/// Returns how far a member's journal shows its unit to have moved along a direction. `moving` names the member if it
+/// has a run of that move.
+pub(super) fn move_phase(
+    inputs: Inputs<'_>,
+    now: Now,
+    direction: Direction<'_>,
+    moving: Option<MemberId>,
+) -> Option<Phase> {
+    if arrived_member(inputs, now, direction).is_some() {
+        return Some(Phase::Arrived);
+    }
+    let Some((id, run)) = moving.zip(direction.active_move(inputs.ledger)) else {
+        return direction.awaited_move(inputs).map(|_| Phase::Final);
+    };
+    let earlier = run.incident.iter().flat_map(|id| inputs.ledger.runs_of(id)).filter(|run| run.is_superseded());
+    let is_open = inputs.ledger.lead_of(run).is_none() && earlier.count() < MAX_SUPERSEDED;
+    Some(if is_open { Phase::Open(id) } else { Phase::Final })
+}
+
+/// Returns the roles of a member whose run has moved this service's databases to the direction's `to`, where they were
+/// last seen as primaries. The service has been left behind, or was added since.
+pub(crate) fn arrived_member<'a>(inputs: Inputs<'a>, now: Now, direction: Direction<'_>) -> Option<&'a ServiceRoles> {
+    let (units, roles, service) = (inputs.decider.units(), &inputs.ledger.roles, direction.service());
+    if units.group_of(service).is_empty()
+        || direction.pending(inputs.ledger).is_some_and(|pending| pending.is_stale)
+        || !Observed::new(inputs, now, direction).was_target_primary()
+    {
+        return None;
+    }
+    let moved_at = roles.get(service).and_then(|own| own.moved_at);
+    units.group_of(service).iter().find_map(|other| {
+        let roles = roles.get(other)?;
+        let has_arrived = roles.active == direction.pair.to && roles.moved_by.is_some() && roles.moved_at > moved_at;
+        (has_arrived && units.covers(other, service)).then_some(roles)
+    })
+}
+
 pub(super) fn router(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>]) -> Router {
     let has_failed = |direction: &Direction<'_>| {
         let run = inputs.ledger.active_run_of(direction.service());
@@ -105,7 +143,7 @@ impl Watch<'_> {
             kind,
             stage: self.stage(),
             pace: self.pace(),
-            authority: self.authority(),
+            is_ending: run.abort.is_some(),
             is_source_lost: self.observed().is_source_lost() && (!run.has_begun_move() || self.has_overdue_fence()),
             is_acceptance_outdated: self.is_acceptance_outdated(),
             awaits_router_check: self.open_steps().any(|step| is_router_check(&run.plan.steps[step])),
@@ -155,18 +193,6 @@ impl Watch<'_> {
             MoveStage::Fenced
         } else {
             MoveStage::Preparing
-        }
-    }
-
-    fn authority(self) -> Authority {
-        let Self { inputs, run, .. } = self;
-        let earlier = run.incident.iter().flat_map(|id| inputs.ledger.runs_of(id)).filter(|run| run.is_superseded());
-        match inputs.ledger.lead_of(run) {
-            _ if run.abort.is_some() => Authority::None,
-            Some(lead) if inputs.decider.units().covers(&lead.service, &run.service) => Authority::None,
-            Some(_) => Authority::Fence,
-            None if earlier.count() >= MAX_SUPERSEDED => Authority::Fence,
-            None => Authority::Replace,
         }
     }
 

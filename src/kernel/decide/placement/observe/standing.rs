@@ -1,8 +1,8 @@
 //! Compares the journal's account of a region that was left behind with the epochs that the servers hold.
 
 use crate::decide::context::Inputs;
+use crate::decide::placement::member::{Data, Region, Replication, Standing};
 use crate::decide::placement::observe::servers::Observed;
-use crate::decide::placement::situation::{Data, Region, Replication, Standing};
 use crate::decide::regions::stored::Direction;
 use crate::detect::detector::Detector;
 use crate::journal::state::run::RunLedger;

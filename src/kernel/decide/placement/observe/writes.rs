@@ -4,9 +4,9 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::placement::amount::Amount;
+use crate::decide::placement::member::{Data, Database, Region, Replication, Standing, Traffic, Writes};
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standing::is_move_disputed;
-use crate::decide::placement::situation::{Data, Database, Region, Replication, Standing, Traffic, Writes};
 use crate::decide::regions::parts::scenario_of_run;
 use crate::decide::regions::stored::Direction;
 use crate::decide::replication::loss::{Comparison, compare_primaries};

@@ -4,13 +4,13 @@ use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Occasion, Request, admit};
 use crate::decide::placement::advice::{advise, cost_of, failover_command, is_stay_contested};
 use crate::decide::placement::amount::Amount;
-use crate::decide::placement::choices::{Obstacle, choice};
+use crate::decide::placement::choices::Obstacle;
+use crate::decide::placement::member::{ACTIVE, Data, Database, MoveKind, MoveStage, Pace, RegionId, Traffic};
 use crate::decide::placement::observe::fences::fencing_move;
 use crate::decide::placement::observe::parts::stopped_processes;
+use crate::decide::placement::observe::run::arrived_member;
 use crate::decide::placement::observe::servers::{Observed, missing_databases};
-use crate::decide::placement::observe::unit::arrived_member;
 use crate::decide::placement::observe::{Assessment, assess};
-use crate::decide::placement::situation::{ACTIVE, Data, Database, MoveKind, MoveStage, Pace, RegionId, Traffic};
 use crate::decide::regions::stored::{Direction, active_directions, store_abandoned, store_pending};
 use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change};
 use crate::event::permissions::Authorized;
@@ -23,9 +23,9 @@ use crate::model::{Arguments, EffectKind, ProbeName, ServiceName, Settings};
 use crate::plan::router_check::is_router_check;
 use crate::run::context::RunContext;
 use crate::run::drive::drive;
-use crate::run::placement::accompany::join_unit;
 use crate::run::placement::ending::dismiss;
 use crate::run::placement::reinstate::Reinstatement;
+use crate::run::placement::take_part::join_unit;
 use crate::run::start::bind_plan;
 use crate::wording::commands::{DaemonRefusal, MoveAnswer, MoveRefusal};
 use crate::wording::views::RecordText;
@@ -41,11 +41,11 @@ pub(crate) fn reinstate(
 ) -> Result<Answer, Refusal> {
     let (inputs, service, region) = (cx.inputs(), first.service(), &first.pair.from);
     let assessment = require_assessment(cx.settings, inputs, now, service)?;
-    if choice(&assessment.situation, ACTIVE).obstacle == Some(Obstacle::Down) {
+    if assessment.ruling.choice(ACTIVE).obstacle == Some(Obstacle::Down) {
         let choices = advise(inputs, now, service);
         return Err(Refusal::new(MoveRefusal::ActiveRegionDown { service, region, choices: &choices }));
     }
-    if !is_stay_contested(&assessment.situation) && stopped_processes(inputs, now, &assessment.directions).is_empty() {
+    if !is_stay_contested(&assessment.member) && stopped_processes(inputs, now, &assessment.directions).is_empty() {
         return Ok(Answer::new(MoveAnswer::AlreadyPrimary { service, region }));
     }
     let active = inputs.ledger.active_run_of(service);
@@ -93,30 +93,30 @@ fn require_assessment<'a>(
 
 /// Returns the run that takes the service back from wherever it has begun to move.
 fn choose_run(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Option<Reinstatement> {
-    let situation = &assessment.situation;
+    let member = &assessment.member;
     let stopped = stopped_processes(inputs, now, &assessment.directions);
-    let is_in_place = situation[ACTIVE].database.can_serve()
-        && situation.current_move().is_none()
-        && situation.others().all(|id| !situation.has_clients(id));
-    if is_in_place && !stopped.is_empty() && situation.others().all(|id| !situation[id].database.takes_writes()) {
+    let is_in_place = member[ACTIVE].database.can_serve()
+        && member.current_move().is_none()
+        && member.others().all(|id| !member.has_clients(id));
+    if is_in_place && !stopped.is_empty() && member.others().all(|id| !member[id].database.takes_writes()) {
         return Reinstatement::starting(&stopped, inputs, now, assessment.direction(ACTIVE));
     }
     let has_begun = |id: &RegionId| {
-        let may_have_traffic = match situation[*id].traffic {
-            Traffic::Here => situation[ACTIVE].database != Database::Writable,
+        let may_have_traffic = match member[*id].traffic {
+            Traffic::Here => member[ACTIVE].database != Database::Writable,
             Traffic::Unobserved => Observed::new(inputs, now, assessment.direction(*id)).was_target_primary(),
             _ => false,
         };
-        let is_target = situation.current_move().is_some_and(|current| current.to == *id);
-        is_target || may_have_traffic || situation[*id].database.takes_writes()
+        let is_target = member.current_move().is_some_and(|current| current.to == *id);
+        is_target || may_have_traffic || member[*id].database.takes_writes()
     };
     let fencing = || fencing_move(inputs, now, &assessment.directions).map(|(direction, _)| direction);
-    let missing = if matches!(situation[ACTIVE].database, Database::Writable | Database::Absent) {
+    let missing = if matches!(member[ACTIVE].database, Database::Writable | Database::Absent) {
         EffectKind::Route
     } else {
         EffectKind::Promote
     };
-    match situation.others().find(has_begun).map(|id| assessment.direction(id)).or_else(fencing) {
+    match member.others().find(has_begun).map(|id| assessment.direction(id)).or_else(fencing) {
         Some(direction) => Reinstatement::back_from(inputs, now, direction),
         None => Reinstatement::only(missing, inputs, now, assessment.direction(ACTIVE)),
     }
@@ -132,7 +132,7 @@ fn require_accepted_loss(
     allowed_loss: Option<HumanDuration>,
 ) -> Result<(), Refusal> {
     let is_unaccepted = |holder: &RegionId| !assessment.amount_only_in(*holder, chosen).is_accepted(allowed_loss);
-    let Some(holder) = assessment.situation.others().find(is_unaccepted) else { return Ok(()) };
+    let Some(holder) = assessment.member.others().find(is_unaccepted) else { return Ok(()) };
     let loss = match assessment.amount_only_in(holder, chosen) {
         Amount::UpTo(span) => Some(span),
         Amount::None | Amount::Unknown => None,
@@ -161,8 +161,8 @@ pub(crate) fn check_order(
 ) -> Result<Order, Refusal> {
     let assessment = require_assessment(inputs.settings, inputs, now, direction.service())?;
     let Some(region) = assessment.target_of(direction) else { return Ok(Order::default()) };
-    let (situation, service, name) = (&assessment.situation, direction.service(), &direction.pair.to);
-    if situation[region].data == Data::Foreign {
+    let (member, service, name) = (&assessment.member, direction.service(), &direction.pair.to);
+    if member[region].data == Data::Foreign {
         return Err(Refusal::new(MoveRefusal::ForeignDatabase { service, to: name }));
     }
     require_accepted_loss(inputs, now, &assessment, region, allowed_loss)?;
@@ -172,7 +172,7 @@ pub(crate) fn check_order(
         return Err(Refusal::new(MoveRefusal::DatabaseDown { probe, to: name, command }));
     }
     let run = inputs.ledger.active_run_of(service);
-    let is_on_its_way = situation.current_move().zip(run).is_some_and(|(current, run)| {
+    let is_on_its_way = member.current_move().zip(run).is_some_and(|(current, run)| {
         let is_failover = matches!(current.kind, MoveKind::Failover | MoveKind::Ordered);
         current.to == region
             && current.pace == Pace::Advancing

@@ -1,12 +1,13 @@
 //! A double of what surrounds the real `decide`: the journal, the probes, and runs that take one step at a time.
 
 use super::world::{Api, Role, World};
-use crate::decide::placement::choices::{choice, choices};
-use crate::decide::placement::decision::{Action, Upkeep, breaks_silence, decide, failover_objection};
-use crate::decide::placement::situation::{
-    ACTIVE, Answer, Authority, Control, Database, FenceOwner, Fitness, Move, MoveKind, MoveStage, Outage, OutageStage,
-    Pace, Region, RegionId, Replication, Router, Run, Situation, Standing, Traffic, Writes,
+use crate::decide::placement::decision::{Ruling, decide, failover_objection};
+use crate::decide::placement::duties::{Action, Upkeep, breaks_silence, duties};
+use crate::decide::placement::member::{
+    ACTIVE, Answer, Control, Database, FenceOwner, Fitness, Member, Move, MoveKind, MoveStage, Outage, OutageStage,
+    Pace, Place, Region, RegionId, Replication, Router, Run, Standing, Traffic, Writes,
 };
+use crate::decide::placement::situation::{MemberId, Phase, Situation, UnitMove};
 
 /// A rule of the design that the daemon is made to go without, by hiding from it what the rule depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,6 +73,15 @@ pub struct Daemon {
     pub is_in_window: bool,
 }
 
+/// Returns the decision for a unit of one.
+fn ruling(member: &Member) -> Ruling {
+    let (id, mut by_loss) = (MemberId(0), member.places.clone());
+    by_loss.sort_by_key(|place| member.regions[place.0].rank);
+    let ongoing = member.current_move().map(|current| UnitMove { phase: Phase::Open(id), to: Place(current.to.0) });
+    let situation = Situation { members: vec![member.clone()], by_loss, ongoing, apart: None };
+    decide(&situation).ruling(&situation, id)
+}
+
 impl Daemon {
     pub fn new(regions: usize, is_auto: bool, stops_application: bool) -> Self {
         let (entries, none) = (vec![Entry::None; regions], vec![false; regions]);
@@ -104,8 +114,8 @@ impl Daemon {
 
     /// True if the decision pages even in a maintenance window.
     pub fn pages_in_window(&self, world: &World, omitted: Option<Omitted>) -> bool {
-        let situation = self.situation(world, omitted);
-        decide(&situation).conflict.is_some_and(|conflict| breaks_silence(&situation, conflict))
+        let member = self.member(world, omitted);
+        duties(&member, &ruling(&member)).conflict.is_some_and(|conflict| breaks_silence(&member, conflict))
     }
 
     /// An accepted loss does not cover the writes that clients make afterwards.
@@ -139,7 +149,7 @@ impl Daemon {
         RegionId(self.order().iter().position(|other| *other == region).expect("a region"))
     }
 
-    fn situation(&self, world: &World, omitted: Option<Omitted>) -> Situation {
+    fn member(&self, world: &World, omitted: Option<Omitted>) -> Member {
         let mut regions: Vec<Region> = self.order().into_iter().map(|region| self.observe(world, region)).collect();
         let active = world.sites[self.active];
         let mut by_loss: Vec<(u32, usize)> =
@@ -170,7 +180,7 @@ impl Daemon {
             has_worsened: self.has_worsened && omitted != Some(Omitted::Rule6),
             repair: None,
         };
-        Situation {
+        Member {
             control: Control::Ours,
             regions,
             fence: FenceOwner::Daemon,
@@ -178,7 +188,8 @@ impl Daemon {
             outage: (is_down && !(is_own_fence && active.role == Role::Fenced)).then_some(outage),
             run: self.attempt.map(|attempt| Run::Move(self.observe_move(world, attempt, omitted))),
             is_in_window: self.is_in_window,
-            unit_moves_to: None,
+            places: (0..self.entries.len()).map(Place).collect(),
+            databases: Vec::new(),
         }
     }
 
@@ -267,7 +278,7 @@ impl Daemon {
             kind: attempt.kind,
             stage: attempt.stage,
             pace,
-            authority: Authority::Replace,
+            is_ending: false,
             is_source_lost: !world.sites[self.active].is_up,
             is_acceptance_outdated: attempt.is_loss_accepted
                 && attempt.was_source_lost
@@ -290,9 +301,10 @@ impl Daemon {
     /// Does the next thing that the decision calls for.
     pub fn step(&mut self, world: &mut World, omitted: Option<Omitted>) {
         self.track(world);
-        let situation = self.situation(world, omitted);
-        let (decision, order) = (decide(&situation), self.order());
-        if situation.outage.is_none() && self.attempt.is_none() {
+        let member = self.member(world, omitted);
+        let ruling = ruling(&member);
+        let (duties, order) = (duties(&member, &ruling), self.order());
+        if member.outage.is_none() && self.attempt.is_none() {
             self.answer = None;
             self.tried.fill(false);
         }
@@ -305,7 +317,7 @@ impl Daemon {
             // No run is admitted.
             return;
         }
-        for (id, upkeep) in decision.upkeep {
+        for (id, upkeep) in duties.upkeep {
             let region = order[id.0];
             match upkeep {
                 Upkeep::Fence => return world.sites[region].role = Role::Fenced,
@@ -313,9 +325,10 @@ impl Daemon {
                 Upkeep::Rejoin => {}
             }
         }
-        match decision.action {
+        match duties.action {
             Action::FailOver(to) if self.is_auto || self.answer == Some(true) => {
-                let is_open = choice(&situation, to).is_affordable() && failover_objection(&situation, to).is_none();
+                let is_open =
+                    ruling.choice(to).is_affordable() && failover_objection(&member, ruling.choice(to)).is_none();
                 let is_lossless = world.is_writable(self.active) && world.source_of(order[to.0]) == Some(self.active);
                 if is_open {
                     self.start(world, order[to.0], if is_lossless { MoveKind::Lossless } else { MoveKind::Failover });
@@ -325,7 +338,7 @@ impl Daemon {
             Action::LiftFence => self.reinstate(world),
             Action::RestoreTraffic if self.is_auto => self.restore_traffic(world),
             Action::Adopt(id) => {
-                let (old, is_kept) = (self.active, situation[id].lacks > Writes::WithinRpo);
+                let (old, is_kept) = (self.active, member[id].lacks > Writes::WithinRpo);
                 self.activate(world, order[id.0], Standing::Outdated);
                 if is_kept {
                     self.entries[old] = Entry::Kept;
@@ -464,10 +477,10 @@ impl Daemon {
 
     /// Returns the region of the first command that a page offers, unless that is where the run is going.
     pub fn first_offer(&self, world: &World, omitted: Option<Omitted>) -> Option<usize> {
-        let situation = self.situation(world, omitted);
-        let target = situation.current_move().map(|current| current.to);
+        let member = self.member(world, omitted);
+        let target = member.current_move().map(|current| current.to);
         let has_work = |id: RegionId| id != ACTIVE || !world.is_writable(self.active) || world.traffic != self.active;
-        let mut offers = choices(&situation).into_iter().filter(|choice| choice.obstacle.is_none());
+        let mut offers = ruling(&member).choices.into_iter().filter(|choice| choice.obstacle.is_none());
         let offer = offers.find(|choice| Some(choice.region) != target && has_work(choice.region))?;
         Some(self.order()[offer.region.0])
     }

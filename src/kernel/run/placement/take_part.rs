@@ -1,10 +1,10 @@
-//! Carries out `Action::Accompany`: starts a service's own part of the move of its unit.
+//! Carries out `Action::TakePart`: starts a service's own part of the move of its unit.
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Occasion, Request, admit};
+use crate::decide::placement::member::Database;
+use crate::decide::placement::observe::run::arrived_member;
 use crate::decide::placement::observe::servers::Observed;
-use crate::decide::placement::observe::unit::arrived_member;
-use crate::decide::placement::situation::Database;
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::stored::{Direction, roles_after_move, store_roles};
 use crate::decide::regions::target::take_over_incident;
@@ -19,7 +19,7 @@ use crate::run::start::{NewRun, bind_plan, start_plan};
 use crate::wording::ServiceFact;
 
 /// Starts the service's own part of the move along this direction: its compute, its steps and its traffic.
-pub(crate) fn accompany(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>) {
+pub(crate) fn take_part(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>) {
     let Some(lead) = direction.awaited_move(cx.inputs()) else { return join_unit(cx, now, direction) };
     let lead_id = lead.id.clone();
     // The lead's promotion is taken on trust, so one that is over must still be in effect.

@@ -1,0 +1,97 @@
+//! Keeps the situation of a unit with its decision for one evaluation, so that its members do not each read all others.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use crate::decide::placement::amount::Amount;
+use crate::decide::placement::decision::{Decision, decide};
+use crate::decide::placement::member::{Member, Place};
+use crate::decide::placement::situation::{Losses, MemberId, Situation, UnitMove};
+use crate::model::{MonoTime, RegionName, ServiceName};
+
+/// What was read about a member beside its parts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Reading {
+    /// The amounts behind the fields that have the same names in each of its regions.
+    pub(super) lacks: Vec<Amount>,
+    pub(super) extra: Vec<Amount>,
+    /// What its journal shows of the unit's move.
+    pub(super) ongoing: Option<UnitMove>,
+}
+
+impl Reading {
+    /// Returns the most that the choice of a region gives up of any other's writes.
+    pub(super) fn loss(&self, region: usize) -> Amount {
+        let elsewhere = self.extra.iter().enumerate().filter(|(holder, _)| *holder != region);
+        elsewhere.map(|(_, amount)| *amount).fold(self.lacks[region], Ord::max)
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct DecidedUnit {
+    pub(crate) situation: Situation,
+    pub(crate) decision: Decision,
+    pub(crate) ids: BTreeMap<ServiceName, MemberId>,
+    /// The service and the region behind [`Situation::apart`].
+    pub(crate) apart: Option<(ServiceName, RegionName)>,
+    pub(super) readings: Vec<Reading>,
+    /// The active region's writes that each place lacks.
+    pub(super) lacks: BTreeMap<Place, Losses<Amount>>,
+}
+
+impl DecidedUnit {
+    /// Returns the number that the next member gets.
+    pub(super) fn next_id(&self) -> MemberId {
+        MemberId(self.readings.len())
+    }
+
+    pub(super) fn add(&mut self, service: &ServiceName, (member, reading): (Member, Reading)) {
+        self.ids.insert(service.clone(), self.next_id());
+        self.situation.members.push(member);
+        self.readings.push(reading);
+    }
+
+    /// Completes the situation from its members, and decides.
+    pub(crate) fn decide(&mut self) {
+        let mut costs = BTreeMap::<Place, (Amount, usize)>::new();
+        for (member, reading) in self.situation.members.iter().zip(&self.readings) {
+            for region in member.all() {
+                let (loss, _) = costs.entry(member.places[region.0]).or_insert((Amount::None, member[region].rank));
+                *loss = reading.loss(region.0).max(*loss);
+            }
+        }
+        self.situation.by_loss = costs.keys().copied().collect();
+        self.situation.by_loss.sort_by_key(|place| costs[place]);
+        self.situation.ongoing = self.readings.iter().filter_map(|reading| reading.ongoing).max();
+        let lacks = |place| (place, self.situation.losses(place, |id, region| self.readings[id.0].lacks[region.0]));
+        self.lacks = costs.into_keys().map(lacks).collect();
+        self.decision = decide(&self.situation);
+    }
+}
+
+/// The first service of a unit, and the region in which its members run.
+pub(crate) type UnitKey = (ServiceName, RegionName);
+
+/// The units that were decided at one time, from the same observations.
+#[derive(Debug, Default)]
+pub(crate) struct DecidedUnits {
+    at: MonoTime,
+    units: HashMap<UnitKey, Arc<DecidedUnit>>,
+}
+
+impl DecidedUnits {
+    pub(super) fn take(&mut self, now: MonoTime, key: &UnitKey) -> Option<Arc<DecidedUnit>> {
+        if std::mem::replace(&mut self.at, now) != now {
+            self.clear();
+        }
+        self.units.remove(key)
+    }
+
+    pub(super) fn insert(&mut self, key: UnitKey, unit: Arc<DecidedUnit>) {
+        self.units.insert(key, unit);
+    }
+
+    pub(crate) fn clear(&mut self) {
+        self.units.clear();
+    }
+}

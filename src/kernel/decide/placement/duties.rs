@@ -1,0 +1,420 @@
+//! Compares the parts of a member with the state that they should be in, which follows from the decision of its unit.
+
+use serde::{Deserialize, Serialize};
+
+use crate::decide::placement::choices::{Choice, Obstacle, own_choice};
+use crate::decide::placement::decision::{Course, Ending, Ruling};
+use crate::decide::placement::member::{
+    ACTIVE, Answer, Clients, Control, Data, Database, FenceOwner, Fitness, Member, Move, MoveKind, MoveStage,
+    OutageStage, Pace, RegionId, Replication, Router, Run, Standing, StrayPart, Traffic, Writes,
+};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Duties {
+    pub(crate) action: Action,
+    /// The work on regions from which the service does not serve.
+    pub(crate) upkeep: Vec<(RegionId, Upkeep)>,
+    /// What only an operator can resolve, and the region that shows it.
+    pub(crate) conflict: Option<(Conflict, RegionId)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    /// The service runs where the journal says.
+    Stay,
+    /// A run, a probe or an operator has yet to finish.
+    Wait,
+    /// Move there, as soon as the mode, the quorum, the limits and the approvers allow it.
+    FailOver(RegionId),
+    /// Begin a new incident, because the refusal of the open one was the answer to another fault.
+    AskAgain,
+    /// Start the member's run of the unit's move there.
+    TakePart(RegionId),
+    /// Make the active region writable again.
+    LiftFence,
+    /// Send the clients back to the active region.
+    RestoreTraffic,
+    /// Start what is stopped in the active region.
+    StartProcesses,
+    /// Record it as the active region, because somebody has moved the service there.
+    Adopt(RegionId),
+    /// Keep the active region, and accept the epochs of the targets.
+    AdoptEpochs,
+    /// Stop the writes of the region that the run is leaving.
+    FenceOldSide,
+    /// Let the run go on without a proof of the router, because it has nobody left to cut off.
+    SkipRouterCheck,
+    /// End the run. The next decision follows from the state that it leaves.
+    EndRun(Ending),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Upkeep {
+    /// Stop its writes.
+    Fence,
+    /// Save what only it has, and make it a standby.
+    Rejoin,
+}
+
+/// The most urgent comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Conflict {
+    OtherDaemon,
+    UnknownEpoch,
+    ActiveLostData,
+    /// A move has fenced or stopped the old side and does not finish, and every way out may lose writes.
+    MoveIsStuck,
+    ActiveIsStandby,
+    ActiveIsFenced,
+    TwoWritable,
+    WritableStandby,
+    TrafficAtStandby,
+    TrafficUnknown,
+    ProcessStopped,
+}
+
+pub(crate) fn duties(member: &Member, ruling: &Ruling) -> Duties {
+    let (action, conflict) = match member.control {
+        Control::Ours => return with_own_journal(member, ruling),
+        Control::OtherDaemon => (Action::Wait, Some(Conflict::OtherDaemon)),
+        Control::UnknownEpoch => match agreed_region(member) {
+            Some(ACTIVE) => (Action::AdoptEpochs, None),
+            Some(region) => (Action::Adopt(region), None),
+            None => (Action::Wait, Some(Conflict::UnknownEpoch)),
+        },
+    };
+    Duties { action, upkeep: Vec::new(), conflict: conflict.map(|conflict| (conflict, ACTIVE)) }
+}
+
+fn with_own_journal(member: &Member, ruling: &Ruling) -> Duties {
+    let action = match (member.current_move(), ruling.course) {
+        (_, Course::GiveUp(ending)) => Action::EndRun(ending),
+        (Some(current), Course::Join(_)) if keeps_unit_from_returning(member, current) => {
+            Action::EndRun(Ending::UnitMoves)
+        }
+        (Some(current), _) => support_move(member, current),
+        (None, Course::Move(_) | Course::Join(_)) if matches!(member.run, Some(Run::Rejoin { .. })) => {
+            Action::EndRun(Ending::UnitMoves)
+        }
+        (None, Course::Move(region) | Course::Join(region)) => Action::TakePart(region),
+        (None, Course::Remain) => {
+            let remedy = remedy(member, ruling);
+            run_in_the_way(member, remedy).map_or(remedy, Action::EndRun)
+        }
+    };
+    let upkeep: Vec<_> =
+        member.others().filter_map(|id| Some((id, upkeep(member, ruling.course, id, action)?))).collect();
+    // No fence starts in a maintenance window.
+    let is_left_writable = |id: RegionId| member.is_in_window && member[id].database.takes_writes();
+    let conflicts = member.others().filter(|id| is_left_writable(*id) || upkeep.iter().all(|(other, _)| other != id));
+    let conflict = conflicts.filter_map(|id| Some((conflict(member, id, action)?, id))).chain(unrepaired(member)).min();
+    let is_settled = |id| member[id].database != Database::Unknown || upkeep.contains(&(id, Upkeep::Rejoin));
+    let is_in_order = conflict.is_none()
+        && member[ACTIVE].database.answers()
+        && member.others().all(|id| is_settled(id) && !member[id].database.takes_writes());
+    Duties { action: if action == Action::Stay && !is_in_order { Action::Wait } else { action }, upkeep, conflict }
+}
+
+/// True if the rest of the unit has moved, and this service's application does not come up there. While its run lasts,
+/// the unit cannot go back to an old side that answers.
+fn keeps_unit_from_returning(member: &Member, current: Move) -> bool {
+    member[ACTIVE].database.answers()
+        && matches!(current.pace, Pace::Stuck | Pace::Overdue | Pace::TargetLost)
+        && member[current.to].fitness == Fitness::ApplicationFails
+}
+
+/// Returns what a service needs that no run is moving.
+fn remedy(member: &Member, ruling: &Ruling) -> Action {
+    let (stay, choices) = (ruling.choice(ACTIVE), &ruling.choices);
+    let is_primary = |id: &RegionId| match member[*id].database {
+        Database::Fenced => member[*id].standing == Standing::Current,
+        database => database.takes_writes(),
+    };
+    let has_rival = member.others().filter(is_primary).any(|id| member.has_clients(id));
+    if let Some(region) = member.others().find(|id| was_moved_to(member, *id, choices)) {
+        Action::Adopt(region)
+    } else if member.is_fenced_by_daemon() && stay.is_affordable() && !has_rival {
+        Action::LiftFence
+    } else if let Some(repair) = repair(member).filter(|_| stay.is_affordable() && !has_rival) {
+        repair
+    } else if is_better_than_nothing(member, stay, choices) {
+        Action::RestoreTraffic
+    } else if let Some(region) = member.outage.and(ruling.target) {
+        let has_lapsed = member.outage.is_some_and(|outage| outage.answer == Answer::Refused && outage.has_worsened);
+        if has_lapsed { Action::AskAgain } else { Action::FailOver(region) }
+    } else if is_traffic_astray(member) && stay.obstacle.is_none() && stay.loss == Writes::None {
+        Action::RestoreTraffic
+    } else {
+        Action::Stay
+    }
+}
+
+/// Returns what sets the part right that explains the outage.
+fn repair(member: &Member) -> Option<Action> {
+    let outage = member.outage.filter(|outage| outage.answer != Answer::Approved)?;
+    match member.repair().filter(|repair| repair.is_automatic)?.part {
+        StrayPart::DatabaseName => is_traffic_astray(member).then_some(Action::RestoreTraffic),
+        // Until then it may be a deploy.
+        StrayPart::Process => {
+            (outage.stage == OutageStage::Confirmed && member.has_clients(ACTIVE)).then_some(Action::StartProcesses)
+        }
+    }
+}
+
+/// True while the decision is to end the outage without a failover. That is tried for as long as the RTO allows, unless
+/// a person has approved the failover.
+pub(crate) fn has_cheaper_remedy(member: &Member, ruling: &Ruling) -> bool {
+    member.outage.is_some_and(|outage| !outage.is_late && outage.answer != Answer::Approved)
+        && match duties(member, ruling).action {
+            Action::Adopt(_) | Action::LiftFence => true,
+            action => Some(action) == repair(member),
+        }
+}
+
+/// True if people have moved the service to this region, and the daemon can follow them.
+fn was_moved_to(member: &Member, id: RegionId, choices: &[Choice]) -> bool {
+    let (active, region) = (member[ACTIVE], member[id]);
+    let has_traffic = member.clients(id) == Clients::AtOther;
+    let is_rival = |other: RegionId| {
+        let is_fuller_too = member[other].data == Data::Fuller && region.data == Data::Fuller;
+        member[other].traffic == Traffic::Here
+            || (member.writes_only_in(other, id) > Writes::WithinRpo && !is_fuller_too)
+    };
+    if member.others().any(|other| other != id && is_rival(other)) {
+        return false;
+    }
+    if active.database == Database::Absent {
+        return has_traffic && !region.fails_clients();
+    }
+    let is_candidate = region.database == Database::Writable
+        && !region.is_partly_promoted
+        && region.standing == Standing::Current
+        && region.data <= Data::Tested;
+    // An operator's fence or demotion has ruled the active region out. The daemon's own has not.
+    let mut rivals = choices.iter().filter(|choice| choice.region != ACTIVE || member.is_fenced_by_daemon());
+    let is_cheapest = rivals.next().is_some_and(|best| best.region == id) && region.lacks <= Writes::WithinRpo;
+    is_candidate
+        && match active.database {
+            Database::Unknown => false,
+            // The clients are there already, so nothing more is given up until the old side rejoins.
+            _ if has_traffic => region.lacks != Writes::BeyondRpo || active.database == Database::Down,
+            Database::Standby if member.clients(id) == Clients::Unobserved => is_cheapest,
+            // In an outage, the failover completes the move, traffic included.
+            Database::Standby | Database::Fenced => is_cheapest && member.outage.is_none(),
+            _ => false,
+        }
+}
+
+/// True if the active region could serve, and names lead to regions that cannot.
+fn is_traffic_astray(member: &Member) -> bool {
+    let mut destinations = member.others().filter(|id| member[*id].traffic == Traffic::Here).peekable();
+    matches!(member[ACTIVE].database, Database::Writable | Database::Absent)
+        && matches!(member[ACTIVE].traffic, Traffic::Elsewhere | Traffic::Here)
+        && destinations.peek().is_some()
+        && destinations.all(|id| member[id].fails_clients())
+}
+
+/// True if only the active region's health check fails, no failover is possible, and the clients are sent to regions
+/// that are down.
+fn is_better_than_nothing(member: &Member, stay: Choice, choices: &[Choice]) -> bool {
+    let mut destinations = member.others().filter(|id| member[*id].traffic == Traffic::Here);
+    (stay.obstacle, stay.loss) == (Some(Obstacle::Application), Writes::None)
+        && is_traffic_astray(member)
+        && destinations.all(|id| member[id].database == Database::Down)
+        && choices.iter().all(|choice| choice.obstacle.is_some())
+}
+
+/// Returns the reason to end a run that would delay the remedy.
+fn run_in_the_way(member: &Member, remedy: Action) -> Option<Ending> {
+    let run = member.run?;
+    let can_wait = matches!(run, Run::AfterMove | Run::Rejoin { .. });
+    let is_futile = match run {
+        Run::Rejoin { is_stopped: true, .. } | Run::AfterMove | Run::Maintenance => true,
+        Run::Rejoin { is_by_operator, .. } => !is_rejoin_way_out(member) || (!is_by_operator && member.outage?.is_late),
+        Run::Reinstate { is_overdue } => {
+            let has_standby = member.others().any(|id| member[id].database == Database::Standby);
+            // Once the database takes writes, the run only waits for an application that has failed.
+            let has_done_all = member[ACTIVE].database == Database::Writable;
+            member[ACTIVE].database == Database::Down || (is_overdue && (has_standby || has_done_all))
+        }
+        Run::Move(_) | Run::Other => false,
+    };
+    let is_confirmed = member.outage.is_some_and(|outage| outage.stage == OutageStage::Confirmed);
+    match remedy {
+        Action::LiftFence if can_wait => Some(Ending::ActiveIsFenced),
+        Action::RestoreTraffic if can_wait => Some(Ending::TrafficIsAstray),
+        Action::LiftFence | Action::FailOver(_) if is_confirmed && is_futile => Some(Ending::ActiveIsDown),
+        _ => None,
+    }
+}
+
+/// True if a new standby is the way out of an outage: only the application has failed, and no region can take over yet.
+pub(crate) fn is_rejoin_way_out(member: &Member) -> bool {
+    let can_take_over = |id| member[id].fitness == Fitness::Ready && member[id].lacks <= Writes::WithinRpo;
+    member[ACTIVE].database == Database::Writable
+        && member.outage.is_some_and(|outage| outage.spares_databases && outage.answer != Answer::Approved)
+        && !member.others().any(can_take_over)
+}
+
+/// Returns what a move that goes on needs beside its run.
+fn support_move(member: &Member, current: Move) -> Action {
+    if current.awaits_router_check && (current.is_source_lost || member[ACTIVE].traffic == Traffic::Elsewhere) {
+        Action::SkipRouterCheck
+    } else if !current.is_ending && may_fence_old_side(member, current) {
+        Action::FenceOldSide
+    } else {
+        Action::Wait
+    }
+}
+
+/// True if the old side takes writes that the promoted target will never have, and may be stopped.
+fn may_fence_old_side(member: &Member, current: Move) -> bool {
+    let (old, target) = (member[ACTIVE], member[current.to]);
+    let has_two_primaries = old.database == Database::Writable && target.database == Database::Writable;
+    // Half a fence may shut the probe out, and leave the clients' connections open.
+    let is_half_fenced = current.has_unfinished_fence && matches!(old.database, Database::Writable | Database::Fenced);
+    if !has_two_primaries && !is_half_fenced {
+        return false;
+    }
+    let will_finish = current.pace == Pace::Advancing && target.lacks <= Writes::WithinRpo;
+    let has_failed = member.outage.is_some_and(|outage| outage.stage != OutageStage::Passing);
+    let is_asked_for = matches!(current.kind, MoveKind::Planned | MoveKind::Ordered) && member.outage.is_none();
+    match (current.stage, member.clients(current.to)) {
+        (MoveStage::Preparing | MoveStage::Fenced, _) => false,
+        (MoveStage::Routed, _) | (_, Clients::AtOther) => true,
+        (_, Clients::Unobserved) => will_finish,
+        // It may have the clients, so the fence proves the router first.
+        _ => will_finish && (has_failed || is_asked_for) && member.router == Router::Works,
+    }
+}
+
+fn upkeep(member: &Member, course: Course, id: RegionId, action: Action) -> Option<Upkeep> {
+    let (active, region) = (member[ACTIVE], member[id]);
+    let destination = member.current_move().map(|current| current.to).or(course.destination());
+    if destination == Some(id) || matches!(region.data, Data::Fuller | Data::Tested) || region.extra > Writes::WithinRpo
+    {
+        return None;
+    }
+    if may_fence(member, id) {
+        return Some(Upkeep::Fence);
+    }
+    let is_calm = match member.outage {
+        None => !region.database.takes_writes(),
+        // If only the application fails, a new standby may be the way out.
+        Some(_) => {
+            active.database == Database::Writable && matches!(region.database, Database::Standby | Database::Fenced)
+        }
+    };
+    // In an outage, clients that were left at our fence are served by neither side.
+    let has_no_clients = matches!(member.clients(id), Clients::AtActive | Clients::Unobserved)
+        || (matches!(action, Action::FailOver(_))
+            && (region.database, region.standing) == (Database::Fenced, Standing::Replaced));
+    let has_source = active.database.can_serve() && destination.is_none() && !matches!(action, Action::Adopt(_));
+    (region.awaits_rejoin && has_source && has_no_clients && is_calm).then_some(Upkeep::Rejoin)
+}
+
+/// True if both the traffic and the journal say that a region must not take writes.
+#[rustfmt::skip]
+fn may_fence(member: &Member, id: RegionId) -> bool {
+    use Clients::{AtActive, Unobserved};
+    use Database::{Down, Fenced, Unknown, Writable, WritableStandby};
+    use Standing::{Outdated, Replaced};
+
+    let region = member[id];
+    let follows = region.replication == Replication::FromActive;
+    // The active database        this database    its standing  the clients
+    match (member[ACTIVE].database, region.database, region.standing, member.clients(id)) {
+        (Writable,                Writable,        Replaced,     AtActive | Unobserved) => true,
+        (Down | Unknown | Fenced, Writable,        Replaced,     AtActive) => true,
+        (Writable,                Writable,        Outdated,     AtActive) => true,
+        (Writable,                WritableStandby, standing,     AtActive) => follows || standing == Replaced,
+        _ => false,
+    }
+}
+
+/// Returns what an operator must resolve about a region that gets no upkeep.
+fn conflict(member: &Member, id: RegionId, action: Action) -> Option<Conflict> {
+    let (active, region) = (member[ACTIVE], member[id]);
+    match action {
+        Action::Adopt(_) | Action::TakePart(_) | Action::EndRun(Ending::UnitMoves) => return None,
+        // If this lasts, the run is not admitted or has failed.
+        Action::LiftFence => return Some(Conflict::ActiveIsFenced),
+        _ => {}
+    }
+    if let Some(current) = member.current_move() {
+        let is_stuck = current.to == id && own_choice(member, id).obstacle == Some(Obstacle::Router);
+        let needs_operator = action == Action::Wait && current.pace != Pace::Advancing;
+        let is_cut_off =
+            active.database == Database::Fenced || (current.has_stopped_workloads && active.database.can_serve());
+        return (is_stuck && needs_operator && is_cut_off).then_some(Conflict::MoveIsStuck);
+    }
+    let is_refused = member.outage.is_some_and(|outage| outage.answer == Answer::Refused);
+    match (active.database, region.database) {
+        _ if region.data == Data::Fuller => Some(Conflict::ActiveLostData),
+        _ if action == Action::RestoreTraffic && region.traffic == Traffic::Here => Some(Conflict::TrafficAtStandby),
+        // Who refused the failover did so while the active region had its clients.
+        _ if is_refused
+            && (active.traffic, region.traffic) == (Traffic::Elsewhere, Traffic::Here)
+            && is_traffic_astray(member) =>
+        {
+            Some(Conflict::TrafficAtStandby)
+        }
+        // The incident has paged.
+        _ if member.outage.is_some() => None,
+        (Database::Standby | Database::WritableStandby, _) => Some(Conflict::ActiveIsStandby),
+        (Database::Fenced, _) => Some(Conflict::ActiveIsFenced),
+        (Database::Unknown, Database::Writable) if region.standing == Standing::Current => None,
+        (_, Database::Writable) => Some(Conflict::TwoWritable),
+        (_, Database::WritableStandby) => Some(Conflict::WritableStandby),
+        _ if region.traffic == Traffic::Here => Some(Conflict::TrafficAtStandby),
+        // A run waits for the same probes, and the page's command would be refused meanwhile.
+        _ if member.run.is_some() || region.replication == Replication::FromActive => None,
+        _ => {
+            let could_rejoin = region.awaits_rejoin && active.database.can_serve() && region.database.answers();
+            could_rejoin.then_some(Conflict::TrafficUnknown)
+        }
+    }
+}
+
+/// Returns the part that explains the outage, if only an operator may set it right.
+fn unrepaired(member: &Member) -> Option<(Conflict, RegionId)> {
+    match member.repair().filter(|repair| !repair.is_automatic)?.part {
+        StrayPart::Process => member.has_clients(ACTIVE).then_some((Conflict::ProcessStopped, ACTIVE)),
+        StrayPart::DatabaseName => {
+            Some((Conflict::TrafficAtStandby, member.others().find(|id| member[*id].traffic == Traffic::Here)?))
+        }
+    }
+}
+
+/// True for a conflict that pages even in a maintenance window: clients write to two primaries, or only this daemon
+/// keeps them from writing.
+pub(crate) fn breaks_silence(member: &Member, (conflict, region): (Conflict, RegionId)) -> bool {
+    match conflict {
+        Conflict::TwoWritable if member[ACTIVE].database.takes_writes() => {
+            member[region].is_in_use && member[region].data != Data::Tested
+        }
+        _ => {
+            member[ACTIVE].database == Database::Fenced
+                && member.fence != FenceOwner::Operator
+                && member.has_clients(ACTIVE)
+        }
+    }
+}
+
+/// Returns the region on which the servers agree, for a journal that is older than they are: every database answers,
+/// exactly one region takes writes, and the traffic does not disagree.
+fn agreed_region(member: &Member) -> Option<RegionId> {
+    let is_idle = |id: &RegionId| {
+        let region = member[*id];
+        region.database.answers() && !region.database.takes_writes() && region.traffic != Traffic::Here
+    };
+    let busy: Vec<RegionId> = member.all().filter(|id| !is_idle(id)).collect();
+    let (&[id], None) = (&busy[..], member.current_move()) else { return None };
+    let serves = match member[id].database {
+        Database::Absent => member[id].traffic == Traffic::Here,
+        database => database == Database::Writable && member[id].traffic != Traffic::Elsewhere,
+    };
+    let has_lost_data = id == ACTIVE && member.others().any(|other| member[other].data == Data::Fuller);
+    (serves && !has_lost_data).then_some(id)
+}
