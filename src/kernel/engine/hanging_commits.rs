@@ -5,9 +5,11 @@
 use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
+use crate::decide::guards::admit::{Occasion, Request, admit};
 use crate::decide::maintenance::blocking_window;
 use crate::decide::new_side::is_dormant;
 use crate::decide::placement::advice::advise;
+use crate::decide::regions::stored::active_directions;
 use crate::model::{Alert, AlertKey, Importance, NoticeKind, Now, ProbeName, ScenarioSettings, Symptom};
 use crate::notify::context::Emitter;
 use crate::notify::notifier::HangingCommits;
@@ -28,11 +30,17 @@ pub(super) fn track_hanging_commits(cx: &mut DecideContext<'_>, now: Now, index:
     let waited = facts.and_then(|facts| facts.commits_hang).filter(|waited| *waited > MAX_COMMIT_WAIT);
     let known = cx.notifier.hanging_commits.get(probe).copied();
     if waited.is_some() && !detector.is_fenced() {
-        let mut hanging = known.unwrap_or(HangingCommits { since: now.mono, seen: now.mono, is_reported: false });
+        let mut hanging = known.unwrap_or(HangingCommits {
+            since: now.mono,
+            seen: now.mono,
+            is_reported: false,
+            lacks_choice: false,
+        });
         hanging.seen = now.mono;
         let is_due = now.mono.since(hanging.since) >= PAGE_AFTER || lacks_storage(cx.inputs(), probe);
-        if !hanging.is_reported && is_due {
-            hanging.is_reported = page(cx, now, probe);
+        if is_due && (!hanging.is_reported || (hanging.lacks_choice && can_move(cx.inputs(), now, probe))) {
+            hanging.is_reported |= page(cx, now, probe);
+            hanging.lacks_choice = lacks_storage(cx.inputs(), probe) && !can_move(cx.inputs(), now, probe);
         }
         cx.notifier.hanging_commits.insert(probe.clone(), hanging);
     } else if let Some(hanging) = known {
@@ -57,6 +65,13 @@ fn affected_scenario<'a>(inputs: Inputs<'a>, probe: &ProbeName) -> Option<&'a Sc
             || scenario.when.down_probes().contains(probe);
         is_watched && !is_dormant(inputs.ledger, scenario) && blocking_window(inputs, scenario).is_none()
     })
+}
+
+/// True if a plain `failover` would be accepted.
+fn can_move(inputs: Inputs<'_>, now: Now, probe: &ProbeName) -> bool {
+    let Some(ScenarioSettings { service, .. }) = affected_scenario(inputs, probe) else { return false };
+    let mut directions = active_directions(inputs.settings, inputs, service).into_iter();
+    directions.any(|direction| admit(inputs, now, Request::new(Occasion::Command, direction.scenario)).is_ok())
 }
 
 fn lacks_storage(inputs: Inputs<'_>, probe: &ProbeName) -> bool {

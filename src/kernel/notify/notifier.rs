@@ -169,6 +169,9 @@ pub(crate) struct HangingCommits {
     /// The time of the last result that showed it.
     pub(crate) seen: MonoTime,
     pub(crate) is_reported: bool,
+    /// True if a move would help, and none within the RPO was possible at the time of the page.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) lacks_choice: bool,
 }
 
 /// Maps per-scenario state to new settings. A scenario keeps its state if its condition is unchanged.

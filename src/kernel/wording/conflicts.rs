@@ -23,6 +23,8 @@ pub(crate) enum ConflictFact {
     OtherDaemon {
         daemon: String,
         label: String,
+        /// The best choice, if a plain `failover` would be refused for its loss.
+        costly_offer: Option<String>,
     },
     UnknownEpoch {
         epoch: Epoch,
@@ -66,10 +68,10 @@ impl fmt::Display for ConflictReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { service, active, other, fact, advice } = self;
         let problem = match fact {
-            ConflictFact::OtherDaemon { daemon, label } => format!(
+            ConflictFact::OtherDaemon { daemon, label, costly_offer } => format!(
                 "another daemon, {daemon}, manages the same database with a state of its own, so this one changes \
-                 nothing. Stop one of them, or make them members of one cluster. If it was lost with its region: \
-                 `failoverd failover {label}`"
+                 nothing. Stop one of them, or make them members of one cluster. If it was lost with its region: {}",
+                costly_offer.clone().unwrap_or_else(|| format!("`failoverd failover {label}`"))
             ),
             ConflictFact::UnknownEpoch { epoch } => format!(
                 "a target holds epoch {epoch}, so the state is older than the servers. Nothing is changed until every \

@@ -124,6 +124,9 @@ impl World<'_> {
         let (servers, change, awaits) = match spec.effect {
             EffectKind::Fence => (vec![old], Some(Change::Fence(old)), None),
             EffectKind::Promote => (vec![new], Some(promotion(spec, new)), None),
+            // Those of an optional database count as plain calls.
+            _ if is_named("fence-") => (vec![old], Some(Change::Fence(old)), None),
+            _ if is_named("promote-") => (vec![new], Some(promotion(spec, new)), None),
             _ if is_named("rejoin-") => (vec![old, new], Some(Change::Follow { server: old, source: new }), None),
             _ if is_named("disconnect-") => (vec![old], Some(Change::Disconnect(old)), None),
             _ if is_named("no-writers-") => (vec![old], None, Some(Awaited::Unused(old))),

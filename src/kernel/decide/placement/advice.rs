@@ -10,7 +10,7 @@ use crate::decide::placement::amount::Amount;
 use crate::decide::placement::choices::{Choice, Obstacle};
 use crate::decide::placement::duties::Conflict;
 use crate::decide::placement::member::{
-    ACTIVE, Data, Database, Member, Move, MoveStage, RegionId, Replication, Router, Traffic, Writes,
+    ACTIVE, Data, Database, Fitness, Member, MoveStage, RegionId, Replication, Router, Traffic, Writes,
 };
 use crate::decide::placement::observe::control::{other_daemon, unknown_epoch};
 use crate::decide::placement::observe::servers::{Observed, missing_databases};
@@ -142,6 +142,14 @@ pub(crate) fn conflict_report(
         Conflict::OtherDaemon => ConflictFact::OtherDaemon {
             daemon: other_daemon(inputs.ledger, service).unwrap_or_default().to_owned(),
             label: assessment.direction(region).scenario.label().to_owned(),
+            costly_offer: offers(inputs, now, assessment)
+                .into_iter()
+                .map(|(_, offer)| offer)
+                .next()
+                .filter(|offer| {
+                    member.outage.is_some() && matches!(offer.remedy, Remedy::Failover { allowance: Some(_) })
+                })
+                .map(|offer| offer.to_string()),
         },
         Conflict::UnknownEpoch if inputs.status.can_skip_epochs() => ConflictFact::UnknownEpoch { epoch },
         Conflict::UnknownEpoch => ConflictFact::UnknownEpochBeforeUpgrade { epoch },
@@ -210,23 +218,36 @@ fn list_offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Adv
     Advice(look.into_iter().chain(offers.into_iter().map(|(_, offer)| Suggestion::Choose(offer))).collect())
 }
 
+/// Returns the target of the move, if the choice of this region would end it for something worse.
+fn better_target(assessment: &Assessment<'_>, region: RegionId) -> Option<RegionId> {
+    let member = &assessment.member;
+    let current = member.current_move().filter(|current| !current.is_ending && !member.serves(region))?;
+    let (offered, target) = (assessment.ruling.choice(region), assessment.ruling.choice(current.to));
+    let may_not_serve = offered.obstacle.is_some() || (region == ACTIVE && current.is_source_lost);
+    let loses_more = offered.loss > Writes::WithinRpo && offered.loss >= target.loss;
+    let is_open = member[current.to].fitness == Fitness::Ready
+        && target.stranded.is_none()
+        && matches!(target.obstacle, None | Some(Obstacle::Stuck));
+    (is_open && (loses_more || (may_not_serve && target.loss <= Writes::WithinRpo))).then_some(current.to)
+}
+
 /// Returns the choices that a command carries out, each with its region.
 fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<(RegionId, Offer)> {
     let member = &assessment.member;
-    let is_ending = inputs.ledger.active_run_of(assessment.service()).is_some_and(|run| run.abort.is_some());
+    // The run has commands of its own unless it is ending, and one that has routed the traffic finishes.
+    let is_left_to_run = |region: RegionId| {
+        member.current_move().is_some_and(|current| {
+            let is_finishing = current.stage == MoveStage::Routed && member.serves(current.to);
+            region != ACTIVE && ((current.to == region && !current.is_ending) || is_finishing)
+        })
+    };
     let offer = |Choice { region, obstacle, .. }: Choice| {
         let caveat = obstacle.map(|obstacle| match obstacle {
             Obstacle::PartMissing => Caveat::DatabasesDown(missing_databases(inputs, assessment.direction(region))),
             _ => Caveat::ApplicationNotUp,
         });
-        // The run has commands of its own unless it is ending, and one that has routed the traffic finishes.
-        let is_left_to_run = |current: Move| {
-            (current.to == region && !is_ending) || (current.stage == MoveStage::Routed && member.serves(current.to))
-        };
         let (goal, remedy) = if region == ACTIVE {
             (Goal::Stay, stay_remedy(inputs, now, assessment)?)
-        } else if member.current_move().is_some_and(is_left_to_run) {
-            return None;
         } else {
             let goal = if member.router == Router::LeadsElsewhere { Goal::MoveAndOverwriteRecord } else { Goal::Move };
             (goal, failover(inputs, now, assessment, region))
@@ -245,7 +266,12 @@ fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<(Reg
         Serving::From(region) | Serving::Probably(region) => choices.sort_by_key(|choice| choice.region != region),
         Serving::Nowhere => {}
     }
-    choices.into_iter().filter(|choice| choice.is_offered()).filter_map(offer).collect()
+    choices.retain(|choice| choice.is_offered() && !is_left_to_run(choice.region));
+    if let Some(target) = choices.first().and_then(|first| better_target(assessment, first.region)) {
+        // An order starts the move anew, as a failover.
+        choices.insert(0, Choice { obstacle: None, ..assessment.ruling.choice(target) });
+    }
+    choices.into_iter().filter_map(offer).collect()
 }
 
 /// Returns whose writes the choice of a region gives up, and how many.

@@ -360,6 +360,13 @@ fn conflict(member: &Member, id: RegionId, action: Action) -> Option<Conflict> {
         {
             Some(Conflict::TrafficAtStandby)
         }
+        // The incident has paged before the region came back, and no failover will follow.
+        _ if member.is_fenced_by_daemon()
+            && member.run.is_none()
+            && member.others().all(|other| member[other].database == Database::Down) =>
+        {
+            Some(Conflict::ActiveIsFenced)
+        }
         // The incident has paged.
         _ if member.outage.is_some() => None,
         (Database::Standby | Database::WritableStandby, _) => Some(Conflict::ActiveIsStandby),

@@ -142,7 +142,9 @@ fn record(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, fin
             let is_news = !has_paged
                 || was_silenced
                 || earlier.is_some_and(|earlier| {
-                    earlier.first_offer != reported.first_offer || has_own_command(earlier) != has_own_command(reported)
+                    earlier.first_offer != reported.first_offer
+                        || (has_two_primaries(reported) && !has_two_primaries(earlier))
+                        || has_own_command(earlier) != has_own_command(reported)
                 })
                 || !assessment.member.all().any(|region| assessment.member.serves(region));
             let importance = if is_news { Importance::Page } else { Importance::Info };
@@ -166,10 +168,18 @@ fn record(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, fin
             _ => cx.notifier.maintenance.is_silenced(&first.scenario.name),
         };
         let importance = if is_silenced { Importance::Info } else { importance };
-        let notice = cx.notice(now, NoticeKind::Protection, importance, None, subject);
+        let kind = match finding {
+            Finding::Conflict(reported) if has_two_primaries(reported) => NoticeKind::TwoPrimaries,
+            _ => NoticeKind::Protection,
+        };
+        let notice = cx.notice(now, kind, importance, None, subject);
         let notice = notice.about_scenario(&first.scenario.name, &first.scenario.severity);
         cx.effects.notify(Notice { alert: alert.map(Box::new), ..notice });
     }
+}
+
+fn has_two_primaries(reported: ReportedConflict) -> bool {
+    reported.conflict.0 == Conflict::TwoWritable
 }
 
 /// True if the page's command is not the plain one for its first offer.

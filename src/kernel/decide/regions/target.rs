@@ -5,7 +5,8 @@ use std::time::Duration;
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::placement::decision::{Ruling, failover_objection};
 use crate::decide::placement::duties::is_rejoin_way_out;
-use crate::decide::placement::member::{ACTIVE, RegionId};
+use crate::decide::placement::member::{ACTIVE, Database, RegionId};
+use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::policy::time_to_decide;
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
@@ -63,6 +64,11 @@ pub(crate) fn aim_failover(cx: &mut DecideContext<'_>, now: Now, assessment: &As
     let met_since = inputs.decider.state(owner.index).met_since;
     let is_confirmed = met_since.is_some_and(|since| now.mono >= since + owner.scenario.confirm_for.get());
     if !is_confirmed || !is_triggered(inputs, now, assessment.direction(best)) {
+        return;
+    }
+    // After a run, the probes report one by one, and the first to do so is no better for that.
+    let is_unread = member[current].database == Database::Unknown && !member[current].was_tried;
+    if is_unread && Observed::new(inputs, now, owner).awaits_results() {
         return;
     }
     let is_undecided = match incident.policy_decision {

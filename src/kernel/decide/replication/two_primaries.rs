@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::new_side::is_dormant;
-use crate::decide::placement::duties::Upkeep;
+use crate::decide::placement::duties::{Conflict, Upkeep};
 use crate::decide::placement::observe::assess;
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::stored::{Direction, active_directions};
@@ -141,6 +141,10 @@ pub(crate) fn notify_two_primaries(
         }
         return None;
     };
+    if !pairs.is_empty() && is_reported_as_conflict(cx.inputs(), now, index) {
+        cx.notifier.scenario_mut(index).has_two_primaries = true;
+        return None;
+    }
     let notices = cx.notifier.scenario_mut(index);
     if scenario.regions.is_some() && is_dormant(cx.journal.ledger(), scenario) {
         // The scenario of the opposite direction reports these servers now.
@@ -183,4 +187,14 @@ fn is_to_be_fenced(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bo
         !assessment.member.is_in_window
             && assessment.target_of(direction).is_some_and(|region| upkeep.contains(&(region, Upkeep::Fence)))
     })
+}
+
+/// True if the page about the service's conflict names the two primaries, together with the choices.
+fn is_reported_as_conflict(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> bool {
+    let direction = Direction::at(inputs.settings, index);
+    direction.and_then(|direction| assess(inputs.settings, inputs, now, direction.service())).is_some_and(
+        |assessment| {
+            assessment.member.run.is_none() && matches!(assessment.duties().conflict, Some((Conflict::TwoWritable, _)))
+        },
+    )
 }

@@ -64,7 +64,9 @@ fn by_placement(sizing: &Adjustment, region: &RegionState) -> Turn {
         (Release, Active | Sharing)    => carries_load,
         (Promote, Active)              => given(&[region.is_writable]),
         (Rejoin,  Standby | Returning) => has_moved,
-        (Disconnect, Standby | Returning) => if region.refuses_writes { has_moved } else { Turn::Held },
+        (Disconnect, Standby | Returning) if !region.refuses_writes || region.is_routed == Truth::False => Turn::Held,
+        // Its clients cannot write where they are, so a silent router is no reason to wait.
+        (Disconnect, Standby | Returning) => given(&[region.is_writable]),
         _ => Turn::Obsolete,
     }
 }

@@ -11,6 +11,7 @@ use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{JournalEntry, Now, Phase, RunId, StepEnd, StepName, Work};
 use crate::notify::context::Emitter;
+use crate::plan::router_check::is_router_check;
 use crate::run::context::RunContext;
 use crate::run::state::activity::{Activity, ActivityState};
 use crate::run::steps::end::{done, notify_recovery};
@@ -77,12 +78,22 @@ pub(crate) fn step_retry(
 ) -> Result<Answer, Refusal> {
     let (id, index) = require_step(cx.journal.ledger(), run, name)?;
     interrupt(cx, now, by, &id, index)?;
-    cx.commit_or_refuse(
-        now,
-        JournalEntry::StepUnparked { run: id.clone(), step: name.clone(), by: by.to_string(), accepted: false },
-    )?;
-    if let Some(driver) = cx.runs.driver_mut(&id) {
-        driver.steps[index] = Activity::idle();
+    // A pager shows only the newest stop of a run. The checks of the routers change nothing, and are retried together.
+    let run = cx.journal.run(&id);
+    let is_stopped_check = |step: StepIndex| {
+        is_router_check(&run.plan.steps[step]) && matches!(run.steps[step].state, StepState::Parked { .. })
+    };
+    let retried =
+        run.step_indexes().filter(|step| *step == index || (is_stopped_check(index) && is_stopped_check(*step)));
+    for index in Vec::from_iter(retried) {
+        let step = cx.journal.run(&id).plan.steps[index].name.clone();
+        cx.commit_or_refuse(
+            now,
+            JournalEntry::StepUnparked { run: id.clone(), step, by: by.to_string(), accepted: false },
+        )?;
+        if let Some(driver) = cx.runs.driver_mut(&id) {
+            driver.steps[index] = Activity::idle();
+        }
     }
     Ok(Answer::for_run(StepAnswer::Retried { step: name }, &id))
 }

@@ -17,7 +17,7 @@ use self::planned::PlannedRuns;
 use self::returned::Returns;
 use crate::decide::regions::stored::only_lost_standby;
 use crate::journal::state::ledger::Ledger;
-use crate::model::{Notice, NoticeKind, Now, Settings};
+use crate::model::{AlertCause, Notice, Now, Settings};
 use crate::report::protection::{Protection, Reason};
 
 /// The summaries that are being collected.
@@ -51,7 +51,9 @@ impl Summaries {
                 return vec![self.planned.filter(inputs, pair, run, notice)];
             }
             Some(run) => self.returns.covers_fence(inputs, scenario, run, &notice),
-            None if notice.kind == NoticeKind::TwoPrimaries => self.returns.covers_primaries(inputs, scenario, &notice),
+            None if notice.alert().key.cause == AlertCause::TwoPrimaries => {
+                self.returns.covers_primaries(inputs, scenario, &notice)
+            }
             None => false,
         };
         vec![if is_covered { muted(notice) } else { notice }]

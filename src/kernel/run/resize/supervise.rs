@@ -95,6 +95,9 @@ fn track_region(now: Now, resize: &mut PendingResize, region: &RegionState) -> b
     let before = (resize.routed_since, resize.failures);
     match region.is_routed {
         Truth::True if resize.sizing.change.is_deferred() => resize.routed_since = before.0.or(Some(now.wall)),
+        Truth::Unknown if resize.sizing.change == AdjustmentKind::Disconnect => {
+            resize.routed_since = before.0.or(Some(now.wall))
+        }
         Truth::False => resize.routed_since = None,
         Truth::True | Truth::Unknown => {}
     }

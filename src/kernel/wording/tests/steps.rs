@@ -31,6 +31,7 @@ fn every_end_of_a_step() {
         Skip::LeftOutOfDrill,
         Skip::CleanupOfWrongServer(&wrong_servers[0]),
         Skip::Deferred,
+        Skip::UsedByOther("billing".into()),
         Skip::OtherKindOfRun { only_in: RunKind::Graceful, kind: RunKind::Ungraceful },
         Skip::ConditionNotMet(guard),
         Skip::RunDismissed(cause),

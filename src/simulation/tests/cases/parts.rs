@@ -48,3 +48,13 @@ fn outage_of_one_service_does_not_evaluate_another_on_each_event() {
     let (one, both) = (evaluations(&["shop"]), evaluations(&SERVICES));
     assert!(one * 3 < both * 2, "{one} and {both}");
 }
+
+#[test]
+fn one_page_speaks_about_two_primaries() {
+    let mut case = Case::new(Setup::default());
+    case.given("service shop is tested in b");
+    case.run_for(40);
+    let pages = case.notices().iter().filter(|notice| notice.kind == NoticeKind::TwoPrimaries);
+    let subjects = Vec::from_iter(pages.filter(|page| page.importance == Importance::Page).map(|page| &page.subject));
+    assert!(matches!(subjects[..], [only] if only.contains("To stay in a")), "{subjects:#?}");
+}

@@ -74,7 +74,9 @@ pub(crate) fn require_failover_target<'a>(
 /// True if the direction's service has a conflict, a run, or an incident with any target.
 pub(crate) fn needs_recovery(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {
     let service = direction.service();
+    let mut primaries = direction.scenario.replication.iter().filter_map(|pair| pair.primary.as_ref());
     inputs.ledger.roles.get(service).is_some_and(|roles| roles.conflict.is_some())
+        || primaries.any(|primary| inputs.notifier.hanging_commits.contains_key(primary))
         || inputs.ledger.active_run_of(service).is_some()
         || open_incident(inputs, &active_directions(inputs.settings, inputs, service)).is_some()
 }

@@ -193,14 +193,14 @@ fn has_outdated_step(settings: &Settings, run: &RunLedger) -> bool {
         .any(|step| present.step(&step.name).is_none_or(|new| new.work != step.work))
 }
 
-/// Returns the same direction of the service that leads the unit's move, if this one only accompanies it.
+/// Returns the same direction of the service that leads the unit's move, if that is another one.
 pub(crate) fn leading_direction<'a>(
     settings: &'a Settings,
     inputs: Inputs<'_>,
     own: Direction<'a>,
 ) -> Option<Direction<'a>> {
-    let lead =
-        inputs.ledger.lead_of(inputs.ledger.active_run_of(own.service())?).filter(|lead| lead.ended.is_none())?;
+    let shared = inputs.ledger.roles.get(own.service())?.shared_move.as_ref()?;
+    let lead = inputs.ledger.runs.get(&shared.lead).filter(|lead| lead.ended.is_none())?;
     own.moving_along(settings, inputs).into_iter().find(|other| *other.service() == lead.service)
 }
 
