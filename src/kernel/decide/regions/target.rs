@@ -67,7 +67,8 @@ pub(crate) fn aim_failover(cx: &mut DecideContext<'_>, now: Now, assessment: &As
         return;
     }
     // After a run, the probes report one by one, and the first to do so is no better for that.
-    let is_unread = member[current].database == Database::Unknown && !member[current].was_tried;
+    let is_standby = !member[current].was_tried && !member[current].awaits_rejoin;
+    let is_unread = is_standby && member[current].database == Database::Unknown;
     if is_unread && Observed::new(inputs, now, owner).awaits_results() {
         return;
     }
