@@ -316,7 +316,7 @@ pub fn find_marked_processes(marker: &str) -> Vec<Pid> {
     let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = processes.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
     let has_marker = |pid: &i32| {
-        let environment = std::fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
+        let environment = super::environment::read_environment(*pid).unwrap_or_default();
         environment.split(|byte| *byte == 0).any(|entry| {
             entry.strip_prefix(prefix.as_bytes()).is_some_and(|rest| rest.is_empty() || rest.starts_with(b"/"))
         })
