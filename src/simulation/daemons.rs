@@ -338,6 +338,8 @@ fn with_former_name(
     for record in &mut records {
         if let kernel::model::JournalEntry::RunStarted { plan, plan_hash, .. } = &mut record.entry {
             *plan_hash = plan.hash();
+            // A record that was read keeps its stored text.
+            *record = JournalRecord::new(record.seq, record.at, record.entry.clone());
         }
     }
     Ok(records)

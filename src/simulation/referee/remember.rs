@@ -283,10 +283,9 @@ pub(super) fn accepted_loss(memory: &mut Memory, world: &World<'_>, engine: &Eng
     let scene = Scene::new(world, engine, memory, index);
     let pair = engine.settings().scenario(&run.scenario).and_then(|scenario| scenario.regions.as_ref());
     let Some(pair) = pair.filter(|_| may_lose(scene, run)) else { return };
-    let target = if matches!(run.purpose, kernel::model::Purpose::Reinstate { .. }) { &pair.from } else { &pair.to };
     let accepted = scene
         .unit()
-        .filter_map(|member| Some(losses::accepted(member, member.service.region(target)?)))
+        .filter_map(|member| Some(losses::accepted(member, member.service.region(&pair.to)?)))
         .flatten()
         .collect();
     give_up(memory, world, accepted);

@@ -112,7 +112,8 @@ fn search(shape: &Shape, seeds: std::ops::Range<u64>, known: &Known) -> usize {
     let search = Search::new(&model, read_command).unwrap();
     for seed in seeds {
         let (script, history) = search.draw(seed).unwrap();
-        assert!(history.player.mishaps.is_empty(), "{shape}, seed {seed}: {:?}", history.player.mishaps);
+        let mishaps = &history.player.mishaps;
+        assert!(mishaps.is_empty(), "{shape}, seed {seed}: {mishaps:?}\n{}", timeline(&history));
         let Some(mut wrong) = Wrong::of(script, &history) else { continue };
         match wrong.classify(&known.signatures, &model, read_command) {
             Some(index) => println!("known: {shape}, seed {seed}: {}", known.names[index]),
