@@ -8,7 +8,9 @@ use crate::journal::state::run::RunLedger;
 use crate::model::execution::touch::TouchIndex;
 use crate::model::indexes::StepIndex;
 use crate::model::settings::index_by_name;
-use crate::model::{CallId, MonoTime, Phase, Plan, PlanName, Purpose, RunId, ScenarioName, Settings, WallTime};
+use crate::model::{
+    AdjustmentKind, CallId, MonoTime, Phase, Plan, PlanName, Purpose, RunId, ScenarioName, Settings, WallTime,
+};
 use crate::run::guards::approvers::ApprovalRequirements;
 use crate::run::parameters::ActionFacts;
 use crate::run::state::activity::{Activity, ActivityState};
@@ -196,6 +198,10 @@ impl Runs {
         }
         touches.into_iter().for_each(|(step, touch)| self.resources.insert(touch, (run.id.clone(), step)));
         shared.dedup();
+        if run.resize().is_some_and(|resize| resize.change == AdjustmentKind::Disconnect) {
+            // It changes no data, and a rejoin may take hours.
+            shared.retain(|SharedStep { with: (other, _), .. }| !ledger.runs[other].is_reprotect());
+        }
         if matches!(run.purpose, Purpose::TwoPrimaries { .. }) {
             // A fence must not wait for a step that comes after one stopped by the two primaries.
             shared.retain(|SharedStep { with: (other, step), .. }| ledger.runs[other].is_step_ready(*step));

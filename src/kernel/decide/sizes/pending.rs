@@ -1,6 +1,7 @@
 //! Records the changes of size that a move, a reprotect, a drain or a restore calls for.
 
 use crate::decide::context::{DecideContext, Inputs};
+use crate::decide::placement::observe::servers::Observed;
 use crate::decide::regions::all_active::{drains, is_drain, is_drained, sized_region};
 use crate::decide::regions::stored::Direction;
 use crate::journal::state::run::RunLedger;
@@ -10,7 +11,7 @@ use crate::model::{Adjustment, JournalEntry, Now, PendingResize, PlanName, RunId
 use crate::notify::context::Emitter;
 
 /// Edits the pending resizes of a service, and records them if they have changed.
-pub(crate) fn update_resizes(
+fn update_resizes(
     cx: &mut DecideContext<'_>,
     now: Now,
     service: &ServiceName,
@@ -37,6 +38,15 @@ pub(crate) fn store_resizes(
                 Some(earlier) => *earlier = resize,
                 None => pending.push(resize),
             }
+        }
+    });
+}
+
+/// Records a resize, unless the same change of the same region is pending.
+pub(crate) fn request_resize(cx: &mut DecideContext<'_>, now: Now, service: &ServiceName, resize: PendingResize) {
+    update_resizes(cx, now, service, |pending| {
+        if pending.iter().all(|earlier| earlier.sizing != resize.sizing) {
+            pending.push(resize);
         }
     });
 }
@@ -72,6 +82,18 @@ pub(crate) fn resize_after_move(
         from_plan(settings, reprotect, Rejoin.in_region(from)),
     ];
     store_resizes(cx, now, direction.service(), resizes.into_iter().flatten());
+}
+
+/// Records that pools must leave the direction's `to`, if the name of a database leads there outside a move. They keep
+/// their connections when the name is set right.
+pub(crate) fn track_stray_clients(cx: &mut DecideContext<'_>, now: Now, direction: Direction<'_>) {
+    let (inputs, pair) = (cx.inputs(), direction.pair);
+    if Observed::new(inputs, now, direction).names().is_database_name_astray()
+        && direction.active_move(inputs.ledger).is_none()
+    {
+        let disconnect = from_plan(cx.settings, pair.reprotect.as_ref(), Disconnect.in_region(&pair.to));
+        disconnect.into_iter().for_each(|resize| request_resize(cx, now, direction.service(), resize));
+    }
 }
 
 /// Records what a run that has ended leaves to do, and removes what it has done.

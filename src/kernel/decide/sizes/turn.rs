@@ -34,7 +34,7 @@ pub(crate) enum Turn {
 pub(crate) fn turn(inputs: Inputs<'_>, service: &ServiceName, sizing: &Adjustment, region: &RegionState) -> Turn {
     match by_placement(sizing, region) {
         Turn::Obsolete => Turn::Obsolete,
-        _ if awaits_run(inputs, service, sizing) || awaits_other_resize(inputs, service, sizing) => Turn::Held,
+        _ if awaits_run(inputs, service, sizing, region) || awaits_other_resize(inputs, service, sizing) => Turn::Held,
         turn => turn,
     }
 }
@@ -72,13 +72,17 @@ fn by_placement(sizing: &Adjustment, region: &RegionState) -> Turn {
 }
 
 /// True if the service's own run is about to change the placement, or makes this change itself.
-fn awaits_run(inputs: Inputs<'_>, service: &ServiceName, sizing: &Adjustment) -> bool {
+fn awaits_run(inputs: Inputs<'_>, service: &ServiceName, sizing: &Adjustment, region: &RegionState) -> bool {
     let Some(run) = inputs.ledger.active_run_of(service) else { return false };
     let steps = run.sizing_steps(sizing);
     let has_failed = steps.iter().any(|step| run.steps[*step].is_finished() && !run.is_done(*step));
     let is_moving = !run.is_reprotect() && !run.has_moved_roles;
-    // A rejoin has sessions of its own on the former primary.
-    let is_in_the_way = sizing.change == Disconnect && run.is_reprotect() && !run.is_parked();
+    // A rejoin may restart the former primary. Clients that are seen to fail do not wait for that.
+    let is_in_the_way = sizing.change == Disconnect
+        && run.is_reprotect()
+        && run.scenario == inputs.settings.scenarios[region.scenario].name
+        && !run.is_failing()
+        && region.is_service_healthy;
     is_moving || is_in_the_way || (!steps.is_empty() && !has_failed)
 }
 

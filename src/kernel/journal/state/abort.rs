@@ -1,9 +1,9 @@
 //! Whether a run can be aborted, and what its abort means.
 
 use crate::journal::state::run::{RunLedger, StepState};
-use crate::model::AbortCause;
 use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;
+use crate::model::{AbortCause, Applied};
 
 impl RunLedger {
     /// True until the point of no return. A drill passes that point only on a substitute.
@@ -15,6 +15,13 @@ impl RunLedger {
     /// finish.
     pub(crate) fn can_be_abandoned(&self) -> bool {
         self.can_be_undone() || self.last_idle_step().is_some()
+    }
+
+    /// True if a step has stopped, or its target keeps refusing it.
+    pub(crate) fn is_failing(&self) -> bool {
+        const REPEATED: u32 = 3;
+        let mut repeated = self.steps.iter().filter(|step| step.attempts >= REPEATED && !step.is_finished());
+        self.is_parked() || repeated.any(|step| !matches!(step.state, StepState::Applied(Applied::Accepted { .. })))
     }
 
     /// Returns the last step that has not ended and is not sending its change.

@@ -8,7 +8,7 @@ use crate::decide::maintenance::blocking_window;
 use crate::decide::placement::observe::parts::{doubled_process, start_of, stopped_processes};
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::stored::Direction;
-use crate::decide::sizes::pending::update_resizes;
+use crate::decide::sizes::pending::request_resize;
 use crate::model::{Adjustment, AdjustmentKind, Importance, Mode, Now, PendingResize};
 use crate::wording::ServiceFact;
 
@@ -60,9 +60,5 @@ fn request(cx: &mut DecideContext<'_>, now: Now, direction: Direction<'_>, chang
     let Some(plan) = direction.reversed(cx.settings, cx.inputs()).and_then(|back| back.pair.switchover.clone()) else {
         return;
     };
-    update_resizes(cx, now, direction.service(), |pending| {
-        if pending.iter().all(|resize| resize.sizing != change) {
-            pending.push(PendingResize::new(change, plan));
-        }
-    });
+    request_resize(cx, now, direction.service(), PendingResize::new(change, plan));
 }

@@ -14,7 +14,6 @@ use crate::decide::policy::plan_duration;
 use crate::decide::regions::source::{check_source, check_source_database};
 use crate::decide::regions::stored::{Direction, last_run_end, store_pending, wake_at};
 use crate::decide::regions::target::time_for_rejoin;
-use crate::journal::state::run::StepState;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::response::service_roles::{PendingReason, PendingRegion};
 use crate::model::{
@@ -196,14 +195,13 @@ fn would_end_outage(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> b
             .is_some_and(|time| is_ordered || plan_duration(inputs.ledger, plan) < time)
 }
 
-/// Returns another region's reprotect if it is parked or its database is down, and so must give way to the first
+/// Returns another region's reprotect if it is failing or its database is down, and so must give way to the first
 /// reprotect of this direction's `to`, which only has to follow the new active region.
 fn stuck_reprotect(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, pending: &PendingRegion) -> Option<RunId> {
     let run =
         inputs.ledger.active_run_of(direction.service()).filter(|run| run.is_reprotect() && run.abort.is_none())?;
     let other = Direction::at(inputs.settings, inputs.decider.scenario_index(&run.scenario)?)?;
-    let is_stuck = run.steps.iter().any(|step| matches!(step.state, StepState::Parked { .. }))
-        || Observed::new(inputs, now, other).target() == Database::Down;
+    let is_stuck = run.is_failing() || Observed::new(inputs, now, other).target() == Database::Down;
     let is_waiting =
         other.index != direction.index && pending.reason == PendingReason::Orphaned && pending.attempts == 0;
     (is_stuck && is_waiting).then(|| run.id.clone())

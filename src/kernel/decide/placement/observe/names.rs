@@ -97,7 +97,7 @@ impl<'a> Names<'a> {
     }
 
     /// True if the name of a database leads to the direction's `to`.
-    pub(super) fn is_database_name_astray(self) -> bool {
+    pub(crate) fn is_database_name_astray(self) -> bool {
         self.parts
             .names
             .iter()
