@@ -80,10 +80,11 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, 
         let checks = checks_of(cx, &plan);
         insert_router_checks(&mut plan, checks);
     }
-    if admitted.takes_control()
-        && direction.is_some_and(|direction| !take_control(&mut cx.decide_context(), now, direction))
-    {
-        return None;
+    if let Some(direction) = direction.filter(|_| admitted.takes_control()) {
+        let others = if admitted.leads() { direction.moving_along(cx.settings, cx.inputs()) } else { Vec::new() };
+        if !others.into_iter().chain([direction]).all(|member| take_control(&mut cx.decide_context(), now, member)) {
+            return None;
+        }
     }
     if let Some(direction) = direction
         && moves(&plan).next().is_some()

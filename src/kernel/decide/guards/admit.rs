@@ -213,15 +213,26 @@ fn unit_hold(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, request: Re
         if run.is_reinstatement() || directions.iter().any(|own| own.active_move(ledger).is_some()) {
             return Some(Hold::RunActive { run: run.id.clone() });
         }
-        working[id.0].then(|| member_veto(inputs, direction, service, MemberObstacle::RunActive(&run.id)))
+        // The reprotect of a third region ends for a recovery.
+        let gives_way = matches!(request.occasion, Occasion::Outage | Occasion::Command)
+            && run.is_reprotect()
+            && directions.iter().any(|own| own.scenario.name == run.scenario && own.pair.to != direction.pair.to);
+        (working[id.0] && !gives_way)
+            .then(|| member_veto(inputs, direction, service, MemberObstacle::RunActive(&run.id)))
     });
+    // A denial was no answer to an outage that has begun since.
+    let outage_start = open_incident(inputs, &assessment.directions).map(|(_, incident)| incident.outage_start);
     let reserved = |(service, _)| {
         let directions = active_directions(inputs.settings, inputs, service);
         let own = directions.iter().find(|own| own.pair.to == direction.pair.to)?;
         if let Some(window) = blocking_window(inputs, own.scenario) {
             return Some(member_veto(inputs, direction, service, MemberObstacle::Maintenance(window)));
         }
-        let denial = open_incident(inputs, &directions)?.1.answered.as_ref().filter(|answer| !answer.approved)?;
+        let denial = open_incident(inputs, &directions)?
+            .1
+            .answered
+            .as_ref()
+            .filter(|answer| !answer.approved && Some(answer.at) >= outage_start)?;
         Some(member_veto(inputs, direction, service, MemberObstacle::Denied { by: &denial.by }))
     };
     // An operator's command overrules windows and denials.
@@ -242,10 +253,10 @@ fn completes_order(inputs: Inputs<'_>, occasion: Occasion, direction: Direction<
         Occasion::Resize => true,
         // A second attempt could meet the work for which the window is open.
         Occasion::AutomaticReprotect => {
+            let mut later = ledger.runs.newest(None).take_while(|other| other.id != run.id);
             run.is_switchover()
-                && direction
-                    .pending(ledger)
-                    .is_some_and(|pending| pending.consent == Consent::Given && pending.attempts == 0)
+                && direction.pending(ledger).is_some_and(|pending| pending.consent == Consent::Given)
+                && !later.any(|other| other.is_reprotect() && other.scenario == direction.scenario.name)
         }
         _ => false,
     };

@@ -1,7 +1,7 @@
 //! The regions from which a unit could serve, each with its obstacle and its cost. Staying is one of them.
 
 use crate::decide::placement::member::{
-    ACTIVE, Data, Database, Fitness, Member, Pace, Place, RegionId, Router, Standing, Traffic, Writes,
+    ACTIVE, Clients, Data, Database, Fitness, Member, Pace, Place, RegionId, Router, Standing, Traffic, Writes,
 };
 use crate::decide::placement::situation::{Losses, MemberId, Phase, Situation};
 
@@ -92,6 +92,7 @@ struct Candidate {
 struct Order {
     /// Of the members that are down, it is enough to help one.
     hindrance: Hindrance,
+    /// One fuller copy counts, unless another member has no true copy there.
     data: Data,
     /// Beyond the RPO, the exact amount matters more than what follows.
     excess: (Writes, Option<usize>),
@@ -120,8 +121,15 @@ impl Choices {
     /// Returns them with the obstacles of one member. Those that would not help it come last.
     pub(crate) fn of(&self, situation: &Situation, id: MemberId) -> Vec<Choice> {
         let member = situation.member(id);
-        let has_unit_left =
-            situation.ongoing.is_some_and(|ongoing| ongoing.phase == Phase::Arrived || member.current_move().is_none());
+        // The name that would be taken back is serving the other service.
+        let has_name_left = situation
+            .apart
+            .and_then(|place| member.region_at(place))
+            .is_some_and(|other| member.clients(other) == Clients::AtOther);
+        let has_unit_left = has_name_left
+            || situation
+                .ongoing
+                .is_some_and(|ongoing| ongoing.phase == Phase::Arrived || member.current_move().is_none());
         let choice = |candidate: &Candidate| {
             let own = own_choice(member, member.region_at(candidate.place)?);
             let stranded = candidate.stranded.iter().copied().find(|other| *other != Stranded::Member(id));
@@ -155,7 +163,7 @@ fn candidate(situation: &Situation, working: &[bool], rank: usize) -> Option<Can
     let loss = present().map(|(_, choice)| choice.loss).max()?;
     let order = Order {
         hindrance,
-        data: regions().map(|region| region.data).max()?,
+        data: regions().map(|region| region.data).filter(|data| *data != Data::Service).max().unwrap_or(Data::Service),
         excess: (loss.max(Writes::WithinRpo), (loss == Writes::BeyondRpo).then_some(rank)),
         left_down: situation.ids().filter(|id| hindrance_of(*id) != Hindrance::None).count(),
         loss,

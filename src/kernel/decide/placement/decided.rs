@@ -37,6 +37,8 @@ pub(crate) struct DecidedUnit {
     pub(super) readings: Vec<Reading>,
     /// The active region's writes that each place lacks.
     pub(super) lacks: BTreeMap<Place, Losses<Amount>>,
+    /// The writes of each place that the active region lacks.
+    pub(super) extra: BTreeMap<Place, Losses<Amount>>,
 }
 
 impl DecidedUnit {
@@ -64,6 +66,8 @@ impl DecidedUnit {
         self.situation.by_loss.sort_by_key(|place| costs[place]);
         self.situation.ongoing = self.readings.iter().filter_map(|reading| reading.ongoing).max();
         let lacks = |place| (place, self.situation.losses(place, |id, region| self.readings[id.0].lacks[region.0]));
+        let extra = |place| (place, self.situation.losses(place, |id, region| self.readings[id.0].extra[region.0]));
+        self.extra = costs.keys().copied().map(extra).collect();
         self.lacks = costs.into_keys().map(lacks).collect();
         self.decision = decide(&self.situation);
     }

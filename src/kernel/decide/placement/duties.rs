@@ -90,7 +90,7 @@ pub(crate) fn duties(member: &Member, ruling: &Ruling) -> Duties {
 fn with_own_journal(member: &Member, ruling: &Ruling) -> Duties {
     let action = match (member.current_move(), ruling.course) {
         (_, Course::GiveUp(ending)) => Action::EndRun(ending),
-        (Some(current), Course::Join(_)) if keeps_unit_from_returning(member, current) => {
+        (Some(current), Course::Join(_)) if keeps_unit_from_leaving(member, current) => {
             Action::EndRun(Ending::UnitMoves)
         }
         (Some(current), _) => support_move(member, current),
@@ -117,9 +117,9 @@ fn with_own_journal(member: &Member, ruling: &Ruling) -> Duties {
 }
 
 /// True if the rest of the unit has moved, and this service's application does not come up there. While its run lasts,
-/// the unit cannot go back to an old side that answers.
-fn keeps_unit_from_returning(member: &Member, current: Move) -> bool {
-    member[ACTIVE].database.answers()
+/// the unit cannot go on to another region that answers.
+fn keeps_unit_from_leaving(member: &Member, current: Move) -> bool {
+    member.all().any(|id| id != current.to && member[id].database.answers())
         && matches!(current.pace, Pace::Stuck | Pace::Overdue | Pace::TargetLost)
         && member[current.to].fitness == Fitness::ApplicationFails
 }
@@ -221,7 +221,7 @@ fn is_better_than_nothing(member: &Member, stay: Choice, choices: &[Choice]) -> 
     let mut destinations = member.others().filter(|id| member[*id].traffic == Traffic::Here);
     (stay.obstacle, stay.loss) == (Some(Obstacle::Application), Writes::None)
         && is_traffic_astray(member)
-        && destinations.all(|id| member[id].database == Database::Down)
+        && destinations.all(|id| !member[id].database.answers())
         && choices.iter().all(|choice| choice.obstacle.is_some())
 }
 

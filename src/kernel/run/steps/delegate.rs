@@ -125,8 +125,10 @@ pub(crate) fn abort_together(cx: &mut RunContext<'_>, now: Now, id: &RunId) -> b
         && cx.decider.units().shares_only_traffic(&lead.service, &run.service)
         && !run.promotions().all(|step| run.is_done(step));
     let is_reversible = lead.is_switchover() && lead.ended.is_none() && (!has_promoted || would_strand);
+    let is_taken_back = !run.is_recovered()
+        && cx.journal.ledger().active_run_of(&lead.service).is_some_and(RunLedger::is_reinstatement);
     let (aborted, affected) = match (&lead.abort, &run.abort) {
-        (Some(_), None) if !run.has_routed() => (lead, run),
+        (Some(_), None) if !run.has_routed() || is_taken_back => (lead, run),
         (None, Some(_)) if is_reversible => (run, lead),
         _ => return false,
     };

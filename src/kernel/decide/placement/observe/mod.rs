@@ -30,7 +30,7 @@ use crate::decide::placement::decided::{DecidedUnit, UnitKey};
 use crate::decide::placement::decision::Ruling;
 use crate::decide::placement::duties::{Duties, duties};
 use crate::decide::placement::member::{ACTIVE, Data, Database, Member, Place, RegionId, Traffic};
-use crate::decide::placement::situation::MemberId;
+use crate::decide::placement::situation::{Losses, MemberId};
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
 use crate::model::{Now, ProbeName, RegionName, ReplicationPair, ScenarioSettings, ServiceName, Settings};
 
@@ -78,11 +78,14 @@ impl<'a> Assessment<'a> {
     /// Returns the amount behind [`Member::writes_only_in`].
     pub(crate) fn amount_only_in(&self, holder: RegionId, other: RegionId) -> Amount {
         let reading = &self.unit.readings[self.id.0];
-        let of_others = || self.unit.lacks[&self.member.places[other.0]].beside(&self.member).unwrap_or(Amount::None);
+        let of_others = |losses: &Losses<Amount>| losses.beside(&self.member).unwrap_or(Amount::None);
+        let places = &self.member.places;
         match holder {
             _ if holder == other => Amount::None,
-            ACTIVE => reading.lacks[other.0].max(of_others()),
-            _ => reading.extra[holder.0],
+            ACTIVE => reading.lacks[other.0].max(of_others(&self.unit.lacks[&places[other.0]])),
+            // A service that stays leaves the databases of the others as they are.
+            _ if other == ACTIVE => reading.extra[holder.0],
+            _ => reading.extra[holder.0].max(of_others(&self.unit.extra[&places[holder.0]])),
         }
     }
 

@@ -101,22 +101,24 @@ fn choose_run(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Opti
     if is_in_place && !stopped.is_empty() && member.others().all(|id| !member[id].database.takes_writes()) {
         return Reinstatement::starting(&stopped, inputs, now, assessment.direction(ACTIVE));
     }
-    let has_begun = |id: &RegionId| {
-        let may_have_traffic = match member[*id].traffic {
-            Traffic::Here => member[ACTIVE].database != Database::Writable,
-            Traffic::Unobserved => Observed::new(inputs, now, assessment.direction(*id)).was_target_primary(),
-            _ => false,
-        };
-        let is_target = member.current_move().is_some_and(|current| current.to == *id);
-        is_target || may_have_traffic || member[*id].database.takes_writes()
+    let may_have_traffic = |id: &RegionId| match member[*id].traffic {
+        Traffic::Here => member[ACTIVE].database != Database::Writable,
+        Traffic::Unobserved => Observed::new(inputs, now, assessment.direction(*id)).was_target_primary(),
+        _ => false,
     };
+    // The run fences one region, so a primary comes before a region that only has a record.
+    let rival = member
+        .others()
+        .find(|id| member[*id].database.takes_writes() && member[*id].data != Data::Tested)
+        .or(member.current_move().map(|current| current.to))
+        .or_else(|| member.others().find(|id| may_have_traffic(id) || member[*id].database.takes_writes()));
     let fencing = || fencing_move(inputs, now, &assessment.directions).map(|(direction, _)| direction);
     let missing = if matches!(member[ACTIVE].database, Database::Writable | Database::Absent) {
         EffectKind::Route
     } else {
         EffectKind::Promote
     };
-    match member.others().find(has_begun).map(|id| assessment.direction(id)).or_else(fencing) {
+    match rival.map(|id| assessment.direction(id)).or_else(fencing) {
         Some(direction) => Reinstatement::back_from(inputs, now, direction),
         None => Reinstatement::only(missing, inputs, now, assessment.direction(ACTIVE)),
     }
