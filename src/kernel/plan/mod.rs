@@ -28,7 +28,7 @@ pub use recovery_time::{
     RecordTtl, RecoveryBudget, cache_time, cache_time_of, default_estimate, precheck_budget, recovery_budget,
     recovery_budgets,
 };
-pub(crate) use recovery_time::{indexed_recovery_budget, longest_ttl};
+pub(crate) use recovery_time::{indexed_recovery_budget, longest_ttl, ttl_of_step};
 #[doc(hidden)]
 pub use recovery_time::{pause_of_switchover, time_to_promotion};
 pub use region::{RegionOutlook, TightestService, Wave, predict_regions};

@@ -167,7 +167,7 @@ pub(crate) fn longest_ttl(plan: &Plan, record_ttl: RecordTtl) -> Duration {
     plan.steps.iter().filter_map(|step| ttl_of_step(plan, step, record_ttl)).max().unwrap_or_default()
 }
 
-fn ttl_of_step(plan: &Plan, step: &Step, record_ttl: RecordTtl) -> Option<Duration> {
+pub(crate) fn ttl_of_step(plan: &Plan, step: &Step, record_ttl: RecordTtl) -> Option<Duration> {
     let spec = step.work.action().filter(|spec| spec.effect == EffectKind::Route && !step.terms.post_recovery)?;
     record_ttl(spec, &plan.parameters)
 }

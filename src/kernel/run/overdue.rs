@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use crate::decide::context::Inputs;
 use crate::decide::placement::advice::alternatives;
+use crate::decide::placement::observe::run::overrun_time;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;
@@ -14,8 +16,6 @@ use crate::run::state::activity::ActivityState;
 use crate::run::state::driver::Driver;
 use crate::wording::{Lateness, RunFact, SlowStep};
 
-/// A step overruns at twice its estimate, but no sooner than this long after its estimate.
-const MIN_OVERRUN: Duration = Duration::from_secs(10);
 /// The time for which a step of a reprotect may report nothing new, unless its estimate is longer.
 const MAX_SILENCE: Duration = Duration::from_mins(10);
 /// The time for which its provider may report it as stalled.
@@ -42,7 +42,7 @@ pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driv
     let time_left = has_rto.then(|| (run.outage_start + run.rto.get()).since(now.wall));
     let due = time_left.filter(|time_left| !time_left.is_zero()).map(|time_left| now.mono + time_left);
     let has_passed = std::mem::replace(&mut driver.overdue.is_ahead, due.is_some()) && due.is_none();
-    let slowest = if driver.overdue.has_warned { None } else { first_overrun(run, driver) };
+    let slowest = if driver.overdue.has_warned { None } else { first_overrun(cx.inputs(), run, driver) };
     let overrun = if cx.is_suspended(&run.id) { None } else { slowest };
     let warn_at = overrun.map(|(at, _)| match due {
         // Warn early enough to leave an operator a quarter of the RTO.
@@ -100,7 +100,7 @@ fn check_progress(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) {
 
 /// Returns the time and index of the running step that overruns first. Steps that wait for an operator have already
 /// paged.
-fn first_overrun(run: &RunLedger, driver: &Driver) -> Option<(MonoTime, StepIndex)> {
+fn first_overrun(inputs: Inputs<'_>, run: &RunLedger, driver: &Driver) -> Option<(MonoTime, StepIndex)> {
     let overrun = |index: StepIndex| {
         let (step, activity) = (&run.plan.steps[index], &driver.steps[index]);
         let is_running = matches!(step.work, Work::Action(_) | Work::VerifyProbe { .. })
@@ -108,9 +108,8 @@ fn first_overrun(run: &RunLedger, driver: &Driver) -> Option<(MonoTime, StepInde
             && activity.state != ActivityState::Idle
             && !activity.has_resumed
             && !step.terms.post_recovery;
-        let estimate = step.estimate.get();
         let started = activity.started?;
-        is_running.then(|| (started + estimate + estimate.max(MIN_OVERRUN), index))
+        is_running.then(|| (started + overrun_time(inputs, run, index), index))
     };
     run.step_indexes().filter_map(overrun).min()
 }

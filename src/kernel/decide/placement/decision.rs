@@ -169,6 +169,7 @@ fn ending(member: &Member, current: Move, alternatives: &[Choice]) -> Option<End
         (MoveKind::Lossless, _) if is_reversible && current.is_source_lost => Some(Ending::SourceIsLost),
         (MoveKind::Lossless, Pace::Overdue) if is_reversible && can_fail_over => Some(Ending::OutOfTime),
         (_, Pace::Advancing | Pace::Halted) => None,
+        (_, Pace::SourceLost) => is_reversible.then_some(Ending::SourceIsLost),
         (_, Pace::FenceFailed) => Some(Ending::FenceFailed),
         (_, Pace::Overtaken) => (member.serves(ACTIVE) && stay.is_affordable()).then_some(Ending::Overtaken),
         (_, Pace::Stuck | Pace::Overdue | Pace::TargetLost) => {

@@ -312,6 +312,8 @@ pub(crate) enum Pace {
     /// The old side has acknowledged more since the promotion than may be lost.
     Overtaken,
     TargetLost,
+    /// It is a switchover, and the database whose last writes it waits for has died.
+    SourceLost,
 }
 
 impl Database {

@@ -3,6 +3,7 @@
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::placement::member::{Database, FenceOwner};
 use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::standby::RESUME_TIMEOUT;
 use crate::decide::regions::stored::{Direction, last_run_end};
 use crate::detect::detector::Detector;
 use crate::journal::state::run::{RunLedger, StepState};
@@ -10,6 +11,9 @@ use crate::model::{Applied, EffectKind, Now, Role, Symptom, Truth};
 
 /// Maximum number of attempts to lift one fence. After that, it is left to an operator.
 const MAX_LIFTS: u32 = 3;
+
+/// The fences that only make a server read-only. It goes on answering, or restarts at once.
+const READ_ONLY_FENCES: [&str; 3] = ["postgres.fence", "mysql.fence", "redis.fence"];
 
 /// True if a fence that was sent to the direction's `from` for this run may still be in effect.
 pub(crate) fn has_fenced_source(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, run: &RunLedger) -> bool {
@@ -42,11 +46,22 @@ pub(crate) fn fencing_move<'a, 'i>(
 pub(crate) fn is_source_cut_off(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>]) -> bool {
     fencing_move(inputs, now, directions).is_some_and(|(direction, run)| {
         let was_up = run.replication.iter().all(|evidence| evidence.down_since.is_none());
-        was_up && direction.reversed(inputs.settings, inputs).is_some_and(|back| is_reported_on(inputs, now, back))
+        was_up
+            && !has_source_died(inputs, now, direction, run)
+            && direction.reversed(inputs.settings, inputs).is_some_and(|back| is_reported_on(inputs, now, back))
     })
 }
 
-/// The same for a former primary in the direction's `to`.
+/// True if a database in the direction's `from` has been out of reach for longer than the run's fences explain.
+pub(super) fn has_source_died(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, run: &RunLedger) -> bool {
+    let mut sources = Observed::new(inputs, now, direction).sources();
+    let mut fences = run.steps_with(EffectKind::Fence).filter_map(|step| run.plan.steps[step].work.action()).peekable();
+    sources.any(|source| source.is_out_of_reach() && now.mono.since(source.since()) >= RESUME_TIMEOUT)
+        && fences.peek().is_some()
+        && fences.all(|fence| READ_ONLY_FENCES.contains(&fence.kind.as_str()))
+}
+
+/// Like [`is_source_cut_off`], for a former primary in the direction's `to`.
 pub(crate) fn is_target_cut_off(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
     let is_fenced = direction.pending(inputs.ledger).is_some_and(|pending| pending.is_stale && pending.fences > 0);
     is_fenced

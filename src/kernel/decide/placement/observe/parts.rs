@@ -97,7 +97,16 @@ pub(crate) fn is_application_excused(inputs: Inputs<'_>, now: Now, direction: Di
 /// that it fails.
 pub(super) fn has_standby_application_failed(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
     let (monitor, observed) = (inputs.monitor, Observed::new(inputs, now, direction));
-    let application = inputs.decider.parts().of(direction.service()).applications.get(&direction.pair.to);
+    let parts = inputs.decider.parts().of(direction.service());
+    // It uses the active database over the link that the replication has lost.
+    if parts.names.iter().any(|name| name.is_of_database)
+        && observed.source().answers()
+        && observed.target() == Database::Standby
+        && !observed.target_replicates()
+    {
+        return false;
+    }
+    let application = parts.applications.get(&direction.pair.to);
     let probes = application.into_iter().filter(|own| own.as_standby == AsStandby::Passes).flat_map(|own| &own.probes);
     probes.filter_map(|probe| monitor.down_since(monitor.index_of(probe)?, now.mono)).any(|since| {
         observed

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::target::data_loss_hold;
-use crate::decide::placement::member::{Move, MoveKind, MoveStage, Pace, RegionId, Router, Run};
+use crate::decide::placement::member::{Move, MoveKind, MoveStage, Pace, RegionId, Router, Run, Traffic};
 use crate::decide::placement::observe::fault::MIN_SWITCHOVER_TIME;
+use crate::decide::placement::observe::fences::has_source_died;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standing::last_move;
 use crate::decide::placement::situation::{MemberId, Phase};
@@ -23,6 +24,7 @@ use crate::model::{
     Truth, WallTime, Work,
 };
 use crate::plan::router_check::is_router_check;
+use crate::plan::ttl_of_step;
 
 /// Minimum time that trouble must last. The service's `confirm_for` applies if it is longer.
 const MIN_PATIENCE: Duration = Duration::from_secs(5);
@@ -121,6 +123,17 @@ pub(super) fn router(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>])
     }
 }
 
+/// Returns the time after which a step is late: twice its estimate. A health check also gets the TTL of the records that
+/// the run has changed, because the application may find its database by one.
+pub(crate) fn overrun_time(inputs: Inputs<'_>, run: &RunLedger, index: StepIndex) -> Duration {
+    let (step, estimate) = (&run.plan.steps[index], run.plan.steps[index].estimate.get());
+    let is_check = matches!(step.work, Work::VerifyProbe { .. });
+    let routes = run.steps_with(EffectKind::Route).filter(|route| is_check && run.is_done(*route));
+    let ttl =
+        routes.filter_map(|route| ttl_of_step(&run.plan, &run.plan.steps[route], inputs.decider.record_ttl)).max();
+    estimate + estimate.max(MIN_PATIENCE_WITH_CALL) + ttl.unwrap_or_default()
+}
+
 #[derive(Clone, Copy)]
 struct Watch<'a> {
     inputs: Inputs<'a>,
@@ -129,7 +142,7 @@ struct Watch<'a> {
     run: &'a RunLedger,
 }
 
-impl Watch<'_> {
+impl<'a> Watch<'a> {
     fn as_move(self, to: RegionId) -> Move {
         let run = self.run;
         let kind = match run.purpose {
@@ -176,12 +189,15 @@ impl Watch<'_> {
 
     fn stage(self) -> MoveStage {
         let Self { inputs, direction, run, .. } = self;
-        let has_routed = |other: Direction<'_>| {
+        let has_routed = |other: Direction<'a>| {
             let has_arrived = inputs.ledger.active_region(other.service()) == Some(&direction.pair.to)
                 && !last_move(inputs, other).is_some_and(RunLedger::has_skipped_route);
-            has_arrived || other.active_move(inputs.ledger).is_some_and(RunLedger::has_routed)
+            has_arrived
+                || other
+                    .active_move(inputs.ledger)
+                    .is_some_and(|run| run.has_routed() && !Self { direction: other, run, ..self }.has_routed_in_vain())
         };
-        if run.has_routed() {
+        if run.has_routed() && !self.has_routed_in_vain() {
             MoveStage::Routed
         } else if run.may_have_promoted() {
             // Sentinel sends the clients to the server that it has promoted, so that counts as moved traffic.
@@ -196,6 +212,15 @@ impl Watch<'_> {
         }
     }
 
+    /// True if the router has accepted a change long ago, and still shows every name in the old region.
+    fn has_routed_in_vain(self) -> bool {
+        let (run, pair) = (self.run, self.direction.pair);
+        let mut open = self.open_steps().filter(|step| run.steps_with(EffectKind::Route).any(|route| route == *step));
+        open.any(|step| self.open_for(step) >= overrun_time(self.inputs, run, step))
+            && self.observed().traffic(&pair.from) == Traffic::Here
+            && self.observed().traffic(&pair.to) == Traffic::Elsewhere
+    }
+
     fn pace(self) -> Pace {
         let Self { inputs, now, direction, run } = self;
         let scenario = scenario_of_run(inputs.settings, direction.scenario, Some(run));
@@ -207,6 +232,8 @@ impl Watch<'_> {
         let is_overtaken = run.may_have_promoted() && stops().any(|stop| stop.reason == StopReason::StrandedWrites);
         if self.is_target_lost() || (is_stopped && is_unfit()) {
             Pace::TargetLost
+        } else if run.is_switchover() && !run.may_have_promoted() && has_source_died(inputs, now, direction, run) {
+            Pace::SourceLost
         } else if is_overtaken && !is_operators_choice {
             Pace::Overtaken
         } else if is_stopped && run.purpose == Purpose::Automatic && stops().any(is_for_failed_fence) {
@@ -300,10 +327,10 @@ impl Watch<'_> {
             let is_promoting = run.has_outage()
                 && run.promotions().any(|promotion| promotion == step)
                 && matches!(state, StepState::Applied(Applied::Accepted { .. }));
-            let estimate = definition.estimate.get();
+
             matches!(definition.work, Work::Action(_) | Work::VerifyProbe { .. })
                 && !is_promoting
-                && self.open_for(step) >= estimate + estimate.max(MIN_PATIENCE_WITH_CALL)
+                && self.open_for(step) >= overrun_time(inputs, run, step)
         };
         (is_slow_switchover || self.open_steps().any(has_overrun))
             && self
