@@ -17,7 +17,7 @@ use crate::decide::placement::advice::{advise, cost_of, with_other_choices};
 use crate::decide::placement::member::{ACTIVE, Database, Replication, Writes};
 use crate::decide::placement::observe::assess;
 use crate::decide::placement::observe::fault::unproven_benefit;
-use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::servers::awaits_any_result;
 use crate::decide::policy::{effective_mode, plan_duration};
 use crate::decide::regions::source::check_overwrite;
 use crate::decide::regions::stored::Direction;
@@ -321,13 +321,6 @@ fn needs_operator(
 ) -> bool {
     match reason {
         Hold::Tilt { .. } => false,
-        // A standby that has just rejoined has yet to say so.
-        Hold::LagUnknown { .. }
-            if Direction::at(inputs.settings, index)
-                .is_some_and(|direction| Observed::new(inputs, now, direction).awaits_results()) =>
-        {
-            false
-        }
         Hold::Inconclusive { .. } => {
             inputs.notifier.scenario(index).is_unevaluable
                 && startup_grace_guard(inputs.monitor, now).hold_reason.is_none()
@@ -335,6 +328,7 @@ fn needs_operator(
         Hold::Paused { .. } | Hold::Maintenance { .. } | Hold::StateInDoubt { .. } => {
             !inputs.ledger.runs_of(id).any(|run| run.counts() && run.ended.is_some())
         }
+        _ if awaits_any_result(inputs, now, &scenario.service) => false,
         _ => {
             let conditions = scenario.requires.iter().chain(&scenario.unless).flat_map(Condition::subjects);
             let replication = scenario.replication.iter().flat_map(|pair| pair.primary.iter().chain([&pair.standby]));

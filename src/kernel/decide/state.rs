@@ -49,6 +49,9 @@ pub(crate) struct ScenarioState {
 pub(crate) struct ReportedConflict {
     pub(crate) conflict: (Conflict, RegionId),
     pub(crate) first_offer: Option<RegionId>,
+    /// True if its page has the command that ends it in favor of an active region that has lost data.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) offers_discard: bool,
     /// True if a maintenance window keeps it from paging.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_silenced: bool,

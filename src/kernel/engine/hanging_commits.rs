@@ -9,6 +9,7 @@ use crate::decide::guards::admit::{Occasion, Request, admit};
 use crate::decide::maintenance::blocking_window;
 use crate::decide::new_side::is_dormant;
 use crate::decide::placement::advice::advise;
+use crate::decide::placement::observe::servers::awaits_any_result;
 use crate::decide::regions::stored::active_directions;
 use crate::model::{Alert, AlertKey, Importance, NoticeKind, Now, ProbeName, ScenarioSettings, Symptom};
 use crate::notify::context::Emitter;
@@ -67,11 +68,12 @@ fn affected_scenario<'a>(inputs: Inputs<'a>, probe: &ProbeName) -> Option<&'a Sc
     })
 }
 
-/// True if a plain `failover` would be accepted.
+/// True if a plain `failover` would be offered and accepted.
 fn can_move(inputs: Inputs<'_>, now: Now, probe: &ProbeName) -> bool {
     let Some(ScenarioSettings { service, .. }) = affected_scenario(inputs, probe) else { return false };
     let mut directions = active_directions(inputs.settings, inputs, service).into_iter();
-    directions.any(|direction| admit(inputs, now, Request::new(Occasion::Command, direction.scenario)).is_ok())
+    !awaits_any_result(inputs, now, service)
+        && directions.any(|direction| admit(inputs, now, Request::new(Occasion::Command, direction.scenario)).is_ok())
 }
 
 fn lacks_storage(inputs: Inputs<'_>, probe: &ProbeName) -> bool {

@@ -10,7 +10,7 @@ use crate::decide::placement::amount::Amount;
 use crate::decide::placement::choices::{Choice, Obstacle};
 use crate::decide::placement::duties::Conflict;
 use crate::decide::placement::member::{
-    ACTIVE, Data, Database, Fitness, Member, MoveStage, RegionId, Replication, Router, Traffic, Writes,
+    ACTIVE, Data, Database, Fitness, Member, MoveStage, Pace, RegionId, Replication, Router, Traffic, Writes,
 };
 use crate::decide::placement::observe::control::{other_daemon, unknown_epoch};
 use crate::decide::placement::observe::servers::{Observed, missing_databases};
@@ -93,7 +93,19 @@ pub(crate) fn alternatives(inputs: Inputs<'_>, now: Now, run: &RunLedger) -> Adv
     let is_outage = run.has_begun_move() || inputs.ledger.open_incident(&run.scenario).is_some();
     // What follows a switchover that has undone itself is decided anew, and has its own pages.
     let is_undone = run.is_planned_switchover() && run.is_aborted_by_failure();
-    if run.is_reinstatement() || (run.counts() && !run.is_recovered() && is_outage && !is_undone) {
+    // Nothing is quicker than a move that only waits for its record.
+    let is_finishing = || {
+        assess(inputs.settings, inputs, now, &run.service).is_some_and(|Assessment { member, .. }| {
+            member.current_move().is_some_and(|current| {
+                (current.stage, current.pace) == (MoveStage::Routed, Pace::Advancing)
+                    && run.has_routed()
+                    && !current.is_ending
+                    && member.router == Router::Works
+                    && member[current.to].fitness == Fitness::Ready
+            })
+        })
+    };
+    if run.is_reinstatement() || (run.counts() && !run.is_recovered() && is_outage && !is_undone && !is_finishing()) {
         advise(inputs, now, &run.service)
     } else {
         Advice::default()
@@ -141,7 +153,10 @@ pub(crate) fn conflict_report(
     let fact = match conflict {
         Conflict::OtherDaemon => ConflictFact::OtherDaemon {
             daemon: other_daemon(inputs.ledger, service).unwrap_or_default().to_owned(),
-            label: assessment.direction(region).scenario.label().to_owned(),
+            label: match assessment.ruling.target.filter(|_| assessment.directions.len() > 1) {
+                Some(target) => format!("{service}@{}", assessment.name(target)),
+                None => assessment.direction(region).scenario.label().to_owned(),
+            },
             costly_offer: offers(inputs, now, assessment)
                 .into_iter()
                 .map(|(_, offer)| offer)
@@ -178,6 +193,11 @@ pub(crate) fn conflict_report(
 /// Returns the region that a page offers first.
 pub(crate) fn first_offer(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Option<RegionId> {
     offers(inputs, now, assessment).first().map(|(region, _)| *region)
+}
+
+/// True if the command to stay overwrites a fuller copy. It is offered only between runs.
+pub(super) fn offers_discard(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> bool {
+    matches!(stay_remedy(inputs, now, assessment), Some(Remedy::Reprotect { discard: true }))
 }
 
 /// True if a command to stay in the active region has anything to do.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
-use crate::decide::placement::advice::{conflict_report, first_offer};
+use crate::decide::placement::advice::{conflict_report, first_offer, offers_discard};
 use crate::decide::placement::decision::Course;
 use crate::decide::placement::duties::{Action, Conflict, Duties, breaks_silence};
 use crate::decide::placement::member::{ACTIVE, Clients, Control, RegionId, Writes};
@@ -54,7 +54,8 @@ fn find(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, duties: &Duti
         && !breaks_silence(&assessment.member, conflict);
     let is_clear = !matches!(serving(inputs, now, assessment), Serving::Probably(ACTIVE));
     let first_offer = if is_clear { first_offer(inputs, now, assessment) } else { None };
-    let conflict = ReportedConflict { conflict, first_offer, is_silenced };
+    let offers_discard = offers_discard(inputs, now, assessment);
+    let conflict = ReportedConflict { conflict, first_offer, is_silenced, offers_discard };
     let reported = inputs.decider.state(assessment.direction(ACTIVE).index).reported_conflict;
     (!is_reported || reported != Some(conflict)).then_some(Finding::Conflict(conflict))
 }
@@ -144,7 +145,8 @@ fn record(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, fin
                 || earlier.is_some_and(|earlier| {
                     earlier.first_offer != reported.first_offer
                         || (has_two_primaries(reported) && !has_two_primaries(earlier))
-                        || has_own_command(earlier) != has_own_command(reported)
+                        || own_command(earlier) != own_command(reported)
+                        || (reported.offers_discard && !earlier.offers_discard)
                 })
                 || !assessment.member.all().any(|region| assessment.member.serves(region));
             let importance = if is_news { Importance::Page } else { Importance::Info };
@@ -182,9 +184,10 @@ fn has_two_primaries(reported: ReportedConflict) -> bool {
     reported.conflict.0 == Conflict::TwoWritable
 }
 
-/// True if the page's command is not the plain one for its first offer.
-fn has_own_command(reported: ReportedConflict) -> bool {
-    matches!(reported.conflict.0, Conflict::OtherDaemon | Conflict::ActiveLostData | Conflict::ProcessStopped)
+/// Returns the conflict if its page's command is not the plain one for its first offer.
+fn own_command(reported: ReportedConflict) -> Option<Conflict> {
+    let (conflict, _) = reported.conflict;
+    matches!(conflict, Conflict::OtherDaemon | Conflict::ActiveLostData | Conflict::ProcessStopped).then_some(conflict)
 }
 
 /// Returns the roles after a move by hand, and the end of its page. The old side keeps what may be more than the RPO.

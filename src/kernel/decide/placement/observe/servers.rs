@@ -6,11 +6,11 @@ use crate::decide::context::Inputs;
 use crate::decide::placement::member::{Database, Traffic};
 use crate::decide::placement::observe::names::Names;
 use crate::decide::regions::parts::promotions;
-use crate::decide::regions::stored::{Direction, last_run_end};
+use crate::decide::regions::stored::{Direction, active_directions, last_run_end};
 use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::check_lineage;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{Condition, Epoch, Health, MonoTime, Now, ProbeName, RegionName, Role};
+use crate::model::{Condition, Epoch, Health, MonoTime, Now, ProbeName, RegionName, Role, ServiceName};
 use crate::wording::placement::ForeignRecord;
 
 /// Returns the state that a database's probe has reported since `since`.
@@ -217,6 +217,12 @@ impl<'a> Observed<'a> {
         let managers = managers.filter_map(|subject| self.inputs.monitor.detector(&subject.probe));
         self.sources().next().is_some() && self.sources().chain(managers).all(Detector::is_out_of_reach)
     }
+}
+
+/// True until the databases of all regions have been probed since the service's last run. A page would lack choices.
+pub(crate) fn awaits_any_result(inputs: Inputs<'_>, now: Now, service: &ServiceName) -> bool {
+    let mut directions = active_directions(inputs.settings, inputs, service).into_iter();
+    directions.any(|direction| Observed::new(inputs, now, direction).awaits_results())
 }
 
 /// Returns the service's record if it leads to none of its regions.
