@@ -3,7 +3,7 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help build test test-long test-offline test-simulator build-tests check-long-requirements lint sim histories mutants faults chaos fuzz packages from-source demo screenshots bench bench-detect bench-runtime bench-cost clean
+.PHONY: help build test test-long test-offline test-demo test-simulator build-tests check-long-requirements lint sim histories mutants faults chaos fuzz packages from-source demo screenshots bench bench-detect bench-runtime bench-cost clean
 export PATH := $(PATH):$(HOME)/.cargo/bin
 # Property tests try the same cases each time; another number tries others.
 export PROPTEST_RNG_SEED ?= 1
@@ -69,7 +69,6 @@ build-tests:
 	$(call phase,lint and build,$(HUGE_PAGES) $(LINTED) cargo build $(CARGO_FLAGS) --all-targets)
 
 # What does not depend on time gets the CPU time that the tests on servers leave, and the simulator what is left then.
-# The demo is the only build without the optional providers. It replaces the binary, so it waits for all that use that.
 define side_by_side
 @logs=$$(mktemp -d); set -m; \
 nice -n 10 $(MAKE) test-offline >"$$logs/offline" 2>&1 & offline=$$!; \
@@ -77,9 +76,9 @@ nice -n 19 $(MAKE) test-simulator >"$$logs/simulator" 2>&1 & simulator=$$!; set 
 trap 'kill -- -$$offline -$$simulator 2>/dev/null || true; rm -r "$$logs"' EXIT; failed=0; \
 $(NEXTEST) --test-threads $(THREADS) -- $(ROUND_TRIPS:%=--skip %) || failed=$$?; \
 wait $$offline || failed=$$?; cat "$$logs/offline"; \
-$(MAKE) demo || failed=$$?; \
+$(MAKE) test-demo || failed=$$?; \
 wait $$simulator || failed=$$?; cat "$$logs/simulator"; \
-$(MAKE) build-tests; exit $$failed
+exit $$failed
 endef
 
 test-offline:
@@ -89,6 +88,10 @@ test-offline:
 	$(call phase,documentation,$(CARGO_TEST) --doc)
 	$(call phase,slow tests,$(CARGO_TEST) --lib --test engine -- $(SLOW))
 	$(call phase,runbooks,$(CARGO_TEST) --test runbooks)
+
+# With the binary of the tests. `make demo` would build our crates once more, without the optional providers.
+test-demo:
+	$(call phase,demo,umask 022; $(TARGET)/debug/examples/demo)
 
 test-simulator:
 	$(call phase,simulator,export SIM_FULL=1; $(CARGO_TEST) --test model --test sim)
