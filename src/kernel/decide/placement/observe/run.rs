@@ -195,9 +195,9 @@ impl<'a> Watch<'a> {
             has_arrived
                 || other
                     .active_move(inputs.ledger)
-                    .is_some_and(|run| run.has_routed() && !Self { direction: other, run, ..self }.has_routed_in_vain())
+                    .is_some_and(|run| run.has_routed() && !Self { direction: other, run, ..self }.is_route_unapplied())
         };
-        if run.has_routed() && !self.has_routed_in_vain() {
+        if run.has_routed() && !self.is_route_unapplied() {
             MoveStage::Routed
         } else if run.may_have_promoted() {
             // Sentinel sends the clients to the server that it has promoted, so that counts as moved traffic.
@@ -213,7 +213,7 @@ impl<'a> Watch<'a> {
     }
 
     /// True if the router has accepted a change long ago, and still shows every name in the old region.
-    fn has_routed_in_vain(self) -> bool {
+    fn is_route_unapplied(self) -> bool {
         let (run, pair) = (self.run, self.direction.pair);
         let mut open = self.open_steps().filter(|step| run.steps_with(EffectKind::Route).any(|route| route == *step));
         open.any(|step| self.open_for(step) >= overrun_time(self.inputs, run, step))
