@@ -136,6 +136,13 @@ pub(super) fn check_change(scene: Scene<'_>, seat: &Seat, run: &RunLedger, chang
             check_promotion(scene, seat, run, server, region_of(server)?)?
         }
         Change::Fence(server) if is_move(run) => check_interruption(scene, seat, run, region_of(server)?)?,
+        // A target that people have promoted gets no promotion by which it could be judged.
+        Change::Route { ref to, .. } if run.purpose == Purpose::Automatic && run.kind != RunKind::Graceful => {
+            let region = scene.service.region(to)?;
+            let mut tested =
+                scene.server_ids(region).filter(|server| scene.world.databases.serving(*server) != *server);
+            tested.find_map(|server| check_promotion(scene, seat, run, server, region))?
+        }
         // `reprotect` is how an operator chooses between two sides.
         _ if !is_automatic(run) => return None,
         Change::Follow { server, source } if *seat == Seat::Leader && is_fuller_copy(scene, server, source) => {

@@ -253,7 +253,10 @@ impl Monitor {
         let Some(source) = source.filter(|source| !source.log_history.is_empty()) else {
             return target.replica_at.is_none().then(|| Err(unknown()));
         };
-        let diverged_at = if source.has_replaced(target) {
+        let diverged_at = if source.has_replaced(target) && scenario.regions.is_some() {
+            // The server that a service has left is stale. This one was promoted beside it, and lacks its writes too.
+            target.replica_at
+        } else if source.has_replaced(target) {
             if source.has_current_facts(now) && source.is_unused() {
                 return Some(Ok(Duration::ZERO));
             }
