@@ -24,6 +24,7 @@ pub use failover_target::{home_region, left_region, shared_regions, target_regio
 #[doc(hidden)]
 pub use parts::{Parts, RECORD_SUFFIX};
 pub use recovery_schedule::{DelayedRecovery, ScheduledRecovery, delayed_recoveries, schedule_recoveries};
+pub(crate) use recovery_time::time_from_fence;
 pub use recovery_time::{
     RecordTtl, RecoveryBudget, cache_time, cache_time_of, default_estimate, precheck_budget, recovery_budget,
     recovery_budgets,

@@ -103,6 +103,11 @@ pub fn pause_of_switchover(
     record_ttl: RecordTtl,
     duration: &dyn Fn(&Step) -> Duration,
 ) -> Option<Duration> {
+    Some(time_from_fence(plan, duration)? + cache_time(plan, record_ttl))
+}
+
+/// Returns the time from the fence of a switchover to the end of its plan; `None` if no database moves.
+pub(crate) fn time_from_fence(plan: &Plan, duration: &dyn Fn(&Step) -> Duration) -> Option<Duration> {
     let first = plan.steps.iter().find(|step| matches!(effect(step), Some(EffectKind::Fence | EffectKind::Promote)))?;
     let earlier = ancestors(plan, &first.name);
     let is_fallback = |step: &Step| {
@@ -111,7 +116,7 @@ pub fn pause_of_switchover(
     let pause = critical_path_total(plan, |step| {
         if earlier.contains(&step.name) || is_fallback(step) { Duration::ZERO } else { duration(step) }
     });
-    Some(pause + cache_time(plan, record_ttl))
+    Some(pause)
 }
 
 /// Returns a step's expected duration if it is neither measured nor configured. The estimate is capped at the step's

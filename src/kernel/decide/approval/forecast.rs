@@ -9,8 +9,8 @@ use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::RunLedger;
 use crate::model::{Now, ServiceName};
+use crate::plan::critical_path_total;
 use crate::plan::recovery_schedule::{Failover, schedule};
-use crate::plan::{cache_time_of, critical_path_total};
 use crate::report::event_summary::principal_incidents;
 
 /// A service's predicted recovery, counted from now.
@@ -30,7 +30,7 @@ pub(crate) fn forecast(inputs: Inputs<'_>, now: Now, incidents: &[&Incident]) ->
         let starts_in = recovery.back.saturating_sub(failovers[index].plan);
         let mut back_in = recovery.back;
         if !failovers[index].plan.is_zero() {
-            back_in += cache_time_of(inputs.settings, recovery.scenario, inputs.decider.record_ttl);
+            back_in += recovery.scenario.plan.as_ref().map(|plan| inputs.decider.cache_time(plan)).unwrap_or_default();
         }
         (recovery.scenario.service.clone(), Forecast { wave: recovery.wave, starts_in, back_in })
     });

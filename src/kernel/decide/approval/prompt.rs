@@ -11,7 +11,6 @@ use crate::detect::monitor::Monitor;
 use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{EffectKind, Now, OnNoAnswer, Plan, PlanName, ScenarioSettings, WallTime};
-use crate::plan::cache_time;
 use crate::plan::moves::effect;
 use crate::plan::{home_region, target_region};
 use crate::report::request_text::describe_loss;
@@ -48,7 +47,7 @@ pub(crate) fn describe_stakes(
 }
 
 fn cost_of_acting(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> Stake<'static> {
-    let downtime = |plan: &Plan| plan_duration(inputs.ledger, plan) + cache_time(plan, inputs.decider.record_ttl);
+    let downtime = |plan: &Plan| plan_duration(inputs.ledger, plan) + inputs.decider.cache_time(&plan.name);
     if let Some(plan) = inputs.decider.scenario_index(&scenario.name).and_then(|at| lossless_plan(inputs, now, at)) {
         return Stake::Switchover { takes: downtime(&plan) };
     }

@@ -7,7 +7,7 @@ use crate::decide::regions::stored::{Direction, active_directions};
 use crate::decide::regions::target::best_direction;
 use crate::journal::state::ledger::Ledger;
 use crate::model::{HumanDuration, Now, ServiceSettings, Step};
-use crate::plan::pause_of_switchover;
+use crate::plan::time_from_fence;
 use crate::report::view::{PlacementView, StandbyView, TargetRoleView};
 
 /// Returns the views, sorted by service.
@@ -58,7 +58,7 @@ fn write_pause(inputs: Inputs<'_>, direction: Direction<'_>) -> Option<HumanDura
     let duration = |step: &Step| {
         inputs.ledger.measured_p95(&plan.name, &step.name, &step.work.kind()).unwrap_or(step.estimate.get())
     };
-    pause_of_switchover(plan, inputs.decider.record_ttl, &duration).map(HumanDuration)
+    Some(HumanDuration(time_from_fence(plan, &duration)? + inputs.decider.cache_time(&plan.name)))
 }
 
 /// Returns the roles of targets that another server has than the configuration says.

@@ -18,11 +18,7 @@ impl RunLedger {
     pub(crate) fn resolved_action(&self, index: StepIndex) -> Result<Option<ActionSpec>, String> {
         let step = &self.plan.steps[index];
         let Some(spec) = step.work.action() else { return Ok(None) };
-        let mut spec = spec.clone();
-        for (_, unresolved) in Reference::find_all(&spec.params) {
-            let value = resolve(&unresolved.to_value(), &mut |reference| self.resolve_output(reference))?;
-            spec.target = spec.target.replace(&unresolved.to_string(), &format_for_target(&value));
-        }
+        let mut spec = ActionSpec { target: self.resolved_target(spec)?, ..spec.clone() };
         spec.params =
             resolve_at("", &spec.params, &|at| spec.syntax_at(at), &mut |reference| self.resolve_output(reference))?;
         let values = self.template_context(&step.terms)?;
@@ -32,6 +28,16 @@ impl RunLedger {
             }
         }
         Ok(Some(spec))
+    }
+
+    /// Returns the target of one of the run's actions, with the outputs that it refers to.
+    pub(crate) fn resolved_target(&self, spec: &ActionSpec) -> Result<String, String> {
+        let mut target = spec.target.clone();
+        for (_, unresolved) in Reference::find_all(&spec.params) {
+            let value = resolve(&unresolved.to_value(), &mut |reference| self.resolve_output(reference))?;
+            target = target.replace(&unresolved.to_string(), &format_for_target(&value));
+        }
+        Ok(target)
     }
 
     /// Renders the step's message for a person. A missing value is shown as unknown.

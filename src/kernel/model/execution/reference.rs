@@ -179,7 +179,7 @@ pub(crate) fn substitute<E: From<EscapeError>>(
 
 /// Returns the JSON pointer of `key` in the table at `pointer`.
 fn child_pointer(pointer: &str, key: &str) -> String {
-    format!("{pointer}/{}", key.replace('~', "~0").replace('/', "~1"))
+    [pointer, "/", &key.replace('~', "~0").replace('/', "~1")].concat()
 }
 
 /// Accumulates the parts of a `join` and the string built so far.
