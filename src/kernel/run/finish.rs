@@ -3,7 +3,7 @@
 use crate::decide::new_side::new_side_incident;
 use crate::decide::placement::advice::alternatives;
 use crate::decide::regions::stored::only_lost_standby;
-use crate::decide::sizes::pending::resize_after_run;
+use crate::decide::sizes::differences::compare_after_run;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::{Applied, EffectKind, Importance, JournalEntry, NoticeKind, Now, RunResult};
 use crate::notify::context::Emitter;
@@ -30,7 +30,7 @@ pub(crate) fn end_run(cx: &mut RunContext<'_>, now: Now, driver: &Driver, result
     if !cx.commit(now, JournalEntry::RunEnded { run: driver.run.clone(), result }) || is_resize {
         return;
     }
-    resize_after_run(&mut cx.decide_context(), now, &driver.run, result);
+    compare_after_run(&mut cx.decide_context(), now, &driver.run, result);
     let Some(run) = cx.journal.ledger().runs.get(&driver.run) else { return };
     let recovered = run.recovered_at().unwrap_or(now.wall);
     let (cause, remaining) = (run.abort_cause(), not_undone(run));

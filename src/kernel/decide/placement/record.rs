@@ -12,7 +12,7 @@ use crate::decide::placement::observe::control::{can_adopt, take_control, unknow
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::serving::{Serving, serving};
 use crate::decide::regions::stored::{roles_after_move, store_roles, wake_at};
-use crate::decide::sizes::pending::resize_after_move;
+use crate::decide::sizes::differences::compare_after_move;
 use crate::decide::state::ReportedConflict;
 use crate::event::EngineEffect;
 use crate::model::response::service_roles::Consent;
@@ -194,7 +194,7 @@ fn own_command(reported: ReportedConflict) -> Option<Conflict> {
 fn adopt(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, region: RegionId) -> (ServiceRoles, bool) {
     let (direction, from) = (assessment.direction(region), assessment.name(ACTIVE));
     // The old region may be healthy and still have clients, as in a switchover.
-    resize_after_move(cx, now, direction, direction.pair.switchover.as_ref().or(direction.scenario.plan.as_ref()));
+    compare_after_move(cx, now, direction, direction.pair.switchover.as_ref().or(direction.scenario.plan.as_ref()));
     let mut roles = roles_after_move(cx.inputs(), now, direction, None, &[]);
     match roles.pending.get_mut(from) {
         Some(pending) if assessment.member[region].lacks > Writes::WithinRpo => {

@@ -1,8 +1,9 @@
 //! The size of each region follows from the placement of its service.
 //!
-//! Each change of the placement records the changes of size that it calls for ([`pending`]). They stay in the journal
-//! until a run has made them, or the placement no longer calls for them ([`turn`]).
+//! The state that each part should be in ([`wanted`]) is compared with what steps and probes have seen of it. The
+//! [`differences`] stay in the journal until a run finds the part in place, and that run waits for its [`turn`].
 
-pub(crate) mod pending;
+pub(crate) mod differences;
 pub(crate) mod region;
 pub(crate) mod turn;
+mod wanted;

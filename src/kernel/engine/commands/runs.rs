@@ -5,7 +5,7 @@ use crate::decide::drills::record_drill_verdict;
 use crate::decide::placement::member::{ACTIVE, Database, MoveStage, Pace, Writes};
 use crate::decide::placement::observe::assess;
 use crate::decide::regions::stored::{Direction, is_standby_run, store_pending};
-use crate::decide::sizes::pending::remove_resize;
+use crate::decide::sizes::differences::remove_difference;
 use crate::engine::commands::lookup::require_active_run;
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Refusal};
@@ -189,7 +189,7 @@ fn give_up_resize(
             return Some(Err(refusal));
         }
     }
-    remove_resize(&mut cx.decide_context(), now, &service, &sizing);
+    remove_difference(&mut cx.decide_context(), now, &service, &sizing);
     Some(Ok(Answer::for_run(RunAnswer::ResizeGivenUp { run: id, service: &service, region: &sizing.region }, id)))
 }
 

@@ -13,7 +13,7 @@ use crate::decide::regions::stored::open_incident;
 use crate::decide::regions::stored::{
     Direction, active_directions, is_standby_run, roles_after_move, store_abandoned, store_pending, store_roles,
 };
-use crate::decide::sizes::pending::resize_after_move;
+use crate::decide::sizes::differences::compare_after_move;
 use crate::event::EngineEffect;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
@@ -66,7 +66,7 @@ pub(crate) fn activate_target(cx: &mut RunContext<'_>, now: Now, id: &RunId) {
         let former_primaries: Vec<_> = others.iter().map(|other| &other.pair.to).collect();
         let roles = roles_after_move(inputs, now, direction, Some(run), &former_primaries);
         let plan = if is_own_plan { Some(run.plan.name.clone()) } else { direction.pair.switchover.clone() };
-        resize_after_move(&mut cx.decide_context(), now, direction, plan.as_ref());
+        compare_after_move(&mut cx.decide_context(), now, direction, plan.as_ref());
         nothing_depends_on(store_roles(&mut cx.decide_context(), now, direction.service(), roles));
     }
 }

@@ -8,8 +8,8 @@ use crate::decide::maintenance::blocking_window;
 use crate::decide::placement::observe::parts::{doubled_process, start_of, stopped_processes};
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::stored::Direction;
-use crate::decide::sizes::pending::request_resize;
-use crate::model::{Adjustment, AdjustmentKind, Importance, Mode, Now, PendingResize};
+use crate::decide::sizes::differences::compare_probed;
+use crate::model::{AdjustmentKind, Importance, Mode, Now};
 use crate::wording::ServiceFact;
 
 /// Maximum number of times that a region's processes are stopped within [`STOP_WINDOW`]. Whatever keeps starting them
@@ -26,7 +26,7 @@ pub(super) fn start_processes(cx: &mut DecideContext<'_>, now: Now, directions: 
     };
     let stopped = stopped_processes(cx.inputs(), now, directions);
     for start in Vec::from_iter(stopped.into_iter().map(|process| start_of(process, &first.pair.from))) {
-        request(cx, now, first, start);
+        compare_probed(cx, now, first, &start);
     }
 }
 
@@ -48,17 +48,9 @@ pub(super) fn stop_doubled_process(cx: &mut DecideContext<'_>, now: Now, directi
     let recent = inputs.ledger.runs.newest(None).take_while(|run| now.wall.since(run.started) < STOP_WINDOW);
     let stops = recent.filter(|run| run.service == lane && run.has_changes()).count();
     if stops < MAX_STOPS && effective_mode(inputs.settings, inputs.ledger, direction.scenario) == Mode::Auto {
-        request(cx, now, direction, stop);
+        compare_probed(cx, now, direction, &stop);
     } else if cx.notifier.scenario_mut(direction.index).reasons.insert(Cow::Borrowed(DOUBLED)) {
         let fact = ServiceFact::ProcessRunsTwice { probe: &probe, active: &direction.pair.from, region };
         direction.notify(cx, now, Importance::Page, fact.of(service.as_str()));
     }
-}
-
-/// The switchover into the active region has the steps for both sides.
-fn request(cx: &mut DecideContext<'_>, now: Now, direction: Direction<'_>, change: Adjustment) {
-    let Some(plan) = direction.reversed(cx.settings, cx.inputs()).and_then(|back| back.pair.switchover.clone()) else {
-        return;
-    };
-    request_resize(cx, now, direction.service(), PendingResize::new(change, plan));
 }

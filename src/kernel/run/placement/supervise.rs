@@ -19,7 +19,7 @@ use crate::decide::placement::observe::{Assessment, assess, assess_alone, unit_k
 use crate::decide::placement::record::{MIN_DURATION, record_findings};
 use crate::decide::regions::stored::{Direction, active_directions, wake_at};
 use crate::decide::regions::target::aim_failover;
-use crate::decide::sizes::pending::track_stray_clients;
+use crate::decide::sizes::differences::track_stray_clients;
 use crate::decide::worse_outage::{ask_again, page_new_faults, page_unobserved_parts};
 use crate::model::{Importance, Now, Settings};
 use crate::run::context::RunContext;

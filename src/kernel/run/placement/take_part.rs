@@ -8,7 +8,7 @@ use crate::decide::placement::observe::servers::Observed;
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::stored::{Direction, roles_after_move, store_roles};
 use crate::decide::regions::target::take_over_incident;
-use crate::decide::sizes::pending::resize_after_move;
+use crate::decide::sizes::differences::compare_after_move;
 use crate::journal::state::run::RunLedger;
 use crate::model::response::service_roles::SharedMove;
 use crate::model::sabotage::{Harm, is_caused};
@@ -69,7 +69,7 @@ pub(crate) fn join_unit(cx: &mut RunContext<'_>, now: Now, direction: Direction<
     for (region, pending) in &mut roles.pending {
         *pending = unit.pending.get(region).cloned().unwrap_or_default();
     }
-    resize_after_move(&mut cx.decide_context(), now, direction, direction.pair.switchover.as_ref());
+    compare_after_move(&mut cx.decide_context(), now, direction, direction.pair.switchover.as_ref());
     if store_roles(&mut cx.decide_context(), now, service, roles) {
         let subject = ServiceFact::RunsWithUnit { region: &direction.pair.to }.of(service.as_str());
         direction.notify(cx, now, Importance::Info, subject);

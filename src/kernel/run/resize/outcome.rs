@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::decide::regions::stored::Direction;
-use crate::decide::sizes::pending::{remove_resize, store_resizes};
+use crate::decide::sizes::differences::{remove_difference, store_progress};
 use crate::decide::sizes::region::observe_region;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::{
@@ -49,7 +49,7 @@ pub(crate) fn record_resize(cx: &mut RunContext<'_>, now: Now, id: &RunId) {
                 let alert = resize.has_paged.then(|| Alert::resolved(alert_key(scenario, &sizing)));
                 notify(cx, now, scenario, Importance::Info, alert, subject);
             }
-            remove_resize(&mut cx.decide_context(), now, &scenario.service, &sizing);
+            remove_difference(&mut cx.decide_context(), now, &scenario.service, &sizing);
             if is_news
                 && matches!(sizing.change, AdjustmentKind::Start | AdjustmentKind::Grow)
                 && let Some(direction) = Direction::at(cx.settings, index)
@@ -94,7 +94,7 @@ fn record_failure(
         notify(cx, now, scenario, Importance::Info, None, subject);
     }
     resize.failed_at = Some(now.wall);
-    store_resizes(&mut cx.decide_context(), now, service, [resize]);
+    store_progress(&mut cx.decide_context(), now, service, resize);
 }
 
 fn alert_key(scenario: &ScenarioSettings, sizing: &Adjustment) -> AlertKey {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::Occasion;
 use crate::decide::regions::all_active::{Share, bind_load};
-use crate::decide::sizes::pending::{remove_resize, store_resizes};
+use crate::decide::sizes::differences::{remove_difference, store_progress};
 use crate::decide::sizes::region::{RegionState, observe_region};
 use crate::decide::sizes::turn::{Turn, due_at, has_returned_since_failure, turn};
 use crate::journal::state::ledger::Ledger;
@@ -61,13 +61,13 @@ fn supervise(cx: &mut RunContext<'_>, now: Now, service: &ServiceName, mut resiz
     let region = match region {
         Some(region) if turn != Turn::Obsolete => region,
         _ => {
-            remove_resize(&mut cx.decide_context(), now, service, &resize.sizing);
+            remove_difference(&mut cx.decide_context(), now, service, &resize.sizing);
             // Another resize may have waited for this one.
             return Some(now.mono + POLL_INTERVAL);
         }
     };
     if track_region(now, &mut resize, &region) {
-        store_resizes(&mut cx.decide_context(), now, service, [resize.clone()]);
+        store_progress(&mut cx.decide_context(), now, service, resize.clone());
     }
     if turn != Turn::Allowed {
         return (turn == Turn::Unknown).then(|| now.mono + POLL_INTERVAL);
@@ -78,7 +78,7 @@ fn supervise(cx: &mut RunContext<'_>, now: Now, service: &ServiceName, mut resiz
     }
     let scenario = &cx.settings.scenarios[region.scenario];
     let Some(plan) = derive_plan(cx.inputs(), now, scenario, &resize) else {
-        remove_resize(&mut cx.decide_context(), now, service, &resize.sizing);
+        remove_difference(&mut cx.decide_context(), now, service, &resize.sizing);
         return None;
     };
     if plan.steps.iter().all(|step| awaits_part(cx.inputs(), now, step))

@@ -209,6 +209,19 @@ fn workers_start_again_when_a_move_is_not_undone() {
     assert!(harness.changes().ends_with("start-a"), "{}", harness.changes());
 }
 
+#[test]
+fn standby_shrinks_again_when_its_growth_is_not_undone() {
+    let mut harness = two_regions();
+    harness.script_always("route-b", Phase::Observe, &unanswered());
+    harness.script_always("grow-b", Phase::Compensate, &Reply::Return(refused(false)));
+    harness.fail_probes(&["a"]);
+    assert!(changes_within(&mut harness, 18).contains("grow-b"));
+    harness.command(Command::Abort { run: None, all: false }).expect("it is aborted");
+    assert!(!changes_within(&mut harness, 2 * TTL).contains("shrink"), "the outage may still need it");
+    harness.set_observation("a", up());
+    assert!(changes_within(&mut harness, 60).contains("shrink-b"));
+}
+
 /// Returns a service whose failover has handed the application over to `b`, and cannot move the traffic.
 fn stopped_behind_silent_router() -> Harness {
     let mut harness = two_regions();
