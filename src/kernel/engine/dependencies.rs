@@ -37,8 +37,8 @@ struct Input {
     last: Option<(Health, bool)>,
     /// The scenarios of the services that the probe watches a part of.
     directions: Vec<ScenarioIndex>,
-    /// The time of the probe's newest report at the last refresh.
-    reported_at: Option<MonoTime>,
+    /// The time of the probe's newest report at the last refresh, and whether it was in doubt.
+    report: (Option<MonoTime>, bool),
 }
 
 /// The index from probes to the scenarios whose conditions refer to them.
@@ -79,8 +79,9 @@ impl Dependencies {
             if input.last.replace(current) != Some(current) {
                 input.scenarios.iter().chain(&input.directions).for_each(|&scenario| self.is_idle[scenario] = false);
             }
-            let reported_at = monitor.detector_at(probe).facts_at;
-            if std::mem::replace(&mut input.reported_at, reported_at) != reported_at {
+            let detector = monitor.detector_at(probe);
+            let report = (detector.facts_at, detector.in_doubt());
+            if std::mem::replace(&mut input.report, report) != report {
                 input.directions.iter().for_each(|&scenario| self.is_idle[scenario] = false);
             }
         }

@@ -190,11 +190,14 @@ pub(crate) fn wake_at(cx: &mut DecideContext<'_>, direction: Direction<'_>, at: 
 #[must_use]
 pub(crate) fn store_roles(cx: &mut DecideContext<'_>, now: Now, service: &ServiceName, roles: ServiceRoles) -> bool {
     let previous = cx.journal.ledger().roles.get(service);
-    let affects_others = previous.is_none_or(|previous| {
-        previous.active != roles.active
-            || previous.request != roles.request
-            || previous.shared_move != roles.shared_move
-    });
+    let affects_others = match previous {
+        Some(previous) => {
+            previous.active != roles.active
+                || previous.request != roles.request
+                || previous.shared_move != roles.shared_move
+        }
+        None => roles.first_failure.is_none(),
+    };
     let has_moved = previous.and_then(|previous| previous.moved_at) != roles.moved_at;
     if !cx.commit(now, JournalEntry::RolesChanged { service: service.clone(), roles: Box::new(roles) }) {
         return false;

@@ -7,10 +7,13 @@
 use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
+use crate::decide::regions::stored::Direction;
+use crate::detect::detector::Detector;
 use crate::detect::monitor::Monitor;
 use crate::journal::state::incident::Incident;
 use crate::journal::writer::nothing_depends_on;
-use crate::model::{Hold, JournalEntry, Now, PolicyDecision, ScenarioSettings, Verdict, WallTime};
+use crate::model::response::service_roles::FirstFailure;
+use crate::model::{Health, Hold, JournalEntry, Now, PolicyDecision, Role, ScenarioSettings, Verdict, WallTime};
 use crate::notify::context::Emitter;
 
 /// Maximum age of usable evidence. Confirming an outage takes less time, and it is too short for a primary to be made
@@ -88,6 +91,29 @@ pub(crate) fn record_replication(cx: &mut DecideContext<'_>, now: Now, scenario:
     nothing_depends_on(cx.commit(now, JournalEntry::ReplicationSeen { incident: id, replication }));
 }
 
+/// Records what every standby lacks at the first failed attempt on a primary, for a process that starts before the
+/// incident opens. `directions` are the service's active directions.
+pub(crate) fn record_first_failure(cx: &mut DecideContext<'_>, now: Now, directions: &[Direction<'_>]) {
+    let (Some(first), inputs) = (directions.first(), cx.inputs()) else { return };
+    let has_begun_to_fail = |primary: &Detector| {
+        primary.health() == Some(Health::Up) && primary.in_doubt() && primary.role() == Some(Role::Primary)
+    };
+    let mut primaries =
+        first.scenario.replication.iter().filter_map(|pair| inputs.monitor.primary_of(first.scenario, pair));
+    let earlier = inputs.ledger.roles.get(first.service()).and_then(|roles| roles.first_failure.as_ref());
+    // A flapping primary must not fill the journal.
+    if primaries.any(has_begun_to_fail) && earlier.is_none_or(|earlier| !is_recent(now, earlier.at)) {
+        let replication =
+            directions.iter().flat_map(|own| inputs.monitor.replication_evidence(own.scenario, now)).collect();
+        first.update_roles(cx, now, |roles| roles.first_failure = Some(FirstFailure { at: now.wall, replication }));
+    }
+}
+
+/// A future time means that the clock was set back, so the evidence may be of any age.
+fn is_recent(now: Now, recorded_at: WallTime) -> bool {
+    recorded_at <= now.wall && now.wall.since(recorded_at) <= MAX_EVIDENCE_AGE
+}
+
 /// Records before a shutdown which primaries are still down.
 pub(crate) fn renew_replication(cx: &mut DecideContext<'_>, now: Now) {
     if !cx.status.is_follower() {
@@ -97,7 +123,7 @@ pub(crate) fn renew_replication(cx: &mut DecideContext<'_>, now: Now) {
     }
 }
 
-/// Restores the replication evidence of the open incidents.
+/// Restores the replication evidence of the open incidents, and then that of first failures, which only fills gaps.
 ///
 /// The lag is counted from its measurement until this process first observes the primary, as if the primary had
 /// accepted writes throughout. For a service with `regions`, the time for which it was seen to be down is left out.
@@ -106,12 +132,21 @@ pub(crate) fn restore_replication(cx: &mut DecideContext<'_>, now: Now) {
     let settings = cx.settings;
     for scenario in &settings.scenarios {
         let incident = cx.journal.ledger().open_incident(&scenario.name);
-        // A future time means that the clock was set back, so the evidence may be of any age.
-        let is_recent =
-            |recorded_at: WallTime| recorded_at <= now.wall && now.wall.since(recorded_at) <= MAX_EVIDENCE_AGE;
-        let Some(incident) = incident.filter(|incident| is_recent(recorded_at(incident))) else { continue };
+        let Some(incident) = incident.filter(|incident| is_recent(now, recorded_at(incident))) else { continue };
         for evidence in incident.replication.clone() {
             cx.monitor.restore_pair(now, scenario, &evidence, recorded_at(incident));
+        }
+    }
+    for scenario in &settings.scenarios {
+        let Some((pair, roles)) = scenario.regions.as_ref().zip(cx.journal.ledger().roles.get(&scenario.service))
+        else {
+            continue;
+        };
+        let Some(failure) = &roles.first_failure else { continue };
+        if pair.from == roles.active && is_recent(now, failure.at) {
+            for evidence in &failure.replication {
+                cx.monitor.restore_pair(now, scenario, evidence, failure.at);
+            }
         }
     }
 }

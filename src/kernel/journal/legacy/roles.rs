@@ -6,7 +6,9 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::trigger::{decode_requester, encode_requester};
 use crate::model::response::saved_copy::SavedCopy;
-use crate::model::response::service_roles::{Consent, PendingReason, PendingRegion, SharedMove, SwitchoverRequest};
+use crate::model::response::service_roles::{
+    Consent, FirstFailure, PendingReason, PendingRegion, SharedMove, SwitchoverRequest,
+};
 use crate::model::serde_helpers::is_zero;
 use crate::model::{Epoch, IncidentId, RegionName, RunId, ServiceName, ServiceRoles, WallTime};
 
@@ -50,6 +52,8 @@ pub(super) struct StoredRoles {
     rebuilds: Vec<WallTime>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     saved_copies: Vec<SavedCopy>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    first_failure: Option<FirstFailure>,
 }
 
 impl From<StoredRoles> for ServiceRoles {
@@ -74,6 +78,7 @@ impl From<StoredRoles> for ServiceRoles {
             lifts: stored.lifts,
             rebuilds: stored.rebuilds,
             saved_copies: stored.saved_copies,
+            first_failure: stored.first_failure,
         }
     }
 }
@@ -100,6 +105,7 @@ impl From<ServiceRoles> for StoredRoles {
             lifts: roles.lifts,
             rebuilds: roles.rebuilds,
             saved_copies: roles.saved_copies,
+            first_failure: roles.first_failure,
         }
     }
 }

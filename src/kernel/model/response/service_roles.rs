@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use crate::model::response::saved_copy::SavedCopy;
 use crate::model::serde_helpers::with_text_in_by;
 use crate::model::{
-    Adjustment, Epoch, IncidentId, PlanName, RegionName, RegionPair, Requester, RunId, ServiceName, WallTime,
+    Adjustment, Epoch, IncidentId, PlanName, RegionName, RegionPair, ReplicationEvidence, Requester, RunId,
+    ServiceName, WallTime,
 };
 
 /// The active region of a service, and the work that its other regions need.
@@ -69,6 +70,15 @@ pub struct ServiceRoles {
     /// The newest copies that reprotects have saved, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) saved_copies: Vec<SavedCopy>,
+    /// What the standbys lacked when a primary last began to fail. An incident has newer evidence for its target.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) first_failure: Option<FirstFailure>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct FirstFailure {
+    pub(crate) at: WallTime,
+    pub(crate) replication: Vec<ReplicationEvidence>,
 }
 
 fn is_zero(count: &u32) -> bool {
@@ -97,6 +107,7 @@ impl ServiceRoles {
             lifts: 0,
             rebuilds: Vec::new(),
             saved_copies: Vec::new(),
+            first_failure: None,
         }
     }
 }

@@ -19,6 +19,7 @@ use crate::decide::placement::observe::{Assessment, assess, assess_alone, unit_k
 use crate::decide::placement::record::{MIN_DURATION, record_findings};
 use crate::decide::regions::stored::{Direction, active_directions, wake_at};
 use crate::decide::regions::target::aim_failover;
+use crate::decide::replication::evidence::record_first_failure;
 use crate::decide::sizes::differences::track_stray_clients;
 use crate::decide::worse_outage::{ask_again, page_new_faults, page_unobserved_parts};
 use crate::model::{Importance, Now, Settings};
@@ -115,6 +116,7 @@ fn track_evidence(cx: &mut DecideContext<'_>, now: Now, directions: &[Direction<
         track_test_copy(cx, now, direction);
         track_stray_clients(cx, now, direction);
     }
+    record_first_failure(cx, now, directions);
     track_identities(cx, now, directions);
     track_working_parts(cx, now, directions);
 }
