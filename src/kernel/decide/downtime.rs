@@ -52,6 +52,10 @@ impl Downtime {
         self.bursts.is_empty()
     }
 
+    pub(crate) fn last_recovery(&self) -> Option<MonoTime> {
+        self.bursts.back().map(|burst| burst.end)
+    }
+
     /// True if the summed downtime confirms the outage, although no single burst lasts long enough.
     pub(crate) fn is_confirmed(&self) -> bool {
         self.is_confirmed

@@ -37,10 +37,33 @@ pub(crate) fn track_incident(
 ) -> Option<IncidentId> {
     if truth == Truth::True {
         close_after_failback(cx, now, index, scenario);
+        close_for_lost_database(cx, now, index, scenario);
         open_incident(cx, now, index, scenario);
     }
     let incident = cx.journal.ledger().open_incident(&scenario.name)?;
     (truth != Truth::False || has_active_run(cx.journal.ledger(), incident)).then(|| incident.id.clone())
+}
+
+/// Closes an incident that was only kept open for a relapse, if a database fails instead. That outage has its own RTO.
+fn close_for_lost_database(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, scenario: &ScenarioSettings) {
+    let Some(incident) = cx.journal.ledger().open_incident(&scenario.name) else { return };
+    let has_recovered = cx.decider.state(index).downtime.last_recovery() > Some(now.mono_of(incident.opened));
+    let is_untouched = incident.run.is_none() && incident.asked.is_none() && incident.answered.is_none();
+    if scenario.regions.is_none() || !has_recovered || !is_untouched {
+        return;
+    }
+    let is_new_fault = |probe: &ProbeName| {
+        incident
+            .extent
+            .as_ref()
+            .is_some_and(|extent| !extent.down.contains(probe) && !matches!(extent.reach, Reach::Region { .. }))
+            && cx.monitor.index_of(probe).is_some_and(|at| cx.monitor.down_since(at, now.mono).is_some())
+    };
+    let faults: Vec<_> =
+        scenario.replication.iter().filter_map(|pair| pair.primary.clone()).filter(is_new_fault).collect();
+    if !faults.is_empty() {
+        close_as_replaced(cx, now, index, scenario, &Closure::NewFaults(&faults));
+    }
 }
 
 /// Closes an incident whose failover has been failed back, so that it does not mask a new outage. Probes get time

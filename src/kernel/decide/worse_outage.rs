@@ -61,11 +61,12 @@ fn page(
 /// has the whole RTO.
 pub(crate) fn ask_again(cx: &mut DecideContext<'_>, now: Now, directions: &[Direction<'_>]) {
     let inputs = cx.inputs();
-    let Some((owner, _)) = open_incident(inputs, directions) else { return };
+    let Some((owner, incident)) = open_incident(inputs, directions) else { return };
     let faults = new_faults(inputs, now, directions);
     let failed_at =
         faults.iter().filter_map(|probe| inputs.monitor.down_since(inputs.monitor.index_of(probe)?, now.mono));
-    let began = failed_at.min().unwrap_or(now.mono);
+    // A health check that has only now fallen silent was down before.
+    let began = failed_at.min().filter(|at| *at > now.mono_of(incident.opened)).unwrap_or(now.mono);
     if !close_as_replaced(cx, now, owner.index, owner.scenario, &Closure::NewFaults(&faults)) {
         return;
     }

@@ -4,6 +4,7 @@
 //! successes conclude Up again. An Unknown observation counts as neither.
 
 use std::collections::VecDeque;
+use std::num::NonZeroU32;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -94,6 +95,9 @@ pub(crate) struct Detector {
     /// The duration of that failed attempt, unless it timed out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     failed_after: Option<Duration>,
+    /// The number of further attempts without an answer after which a failing target no longer counts as answering.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    answering_for: Option<NonZeroU32>,
     /// The start of the newest observation that supports the concluded health.
     seen: MonoTime,
     pub(crate) latest: Option<LatestObservation>,
@@ -183,6 +187,7 @@ impl Detector {
             first_bad: None,
             failing_since: None,
             failed_after: None,
+            answering_for: None,
             seen: MonoTime::ZERO,
             latest: None,
             last_up: None,
@@ -247,6 +252,12 @@ impl Detector {
             self.update_degraded(cause.is_none());
         }
         self.latest = Some(LatestObservation { started, cause });
+        self.answering_for = match health {
+            Health::Up if self.health != Some(Health::Down) => None,
+            Health::Down if self.got_no_answer() => self.answering_for.and_then(|left| NonZeroU32::new(left.get() - 1)),
+            Health::Up | Health::Down => NonZeroU32::new(self.settings.fall),
+            Health::Unknown => self.answering_for,
+        };
         if (self.health, self.degraded, self.replication_state()) == before && self.in_doubt() == was_in_doubt {
             Change::Same
         } else {
@@ -314,11 +325,18 @@ impl Detector {
 
     /// True if the probe is down, and its newest attempt got no connection or no answer.
     pub(crate) fn is_out_of_reach(&self) -> bool {
+        self.health == Some(Health::Down) && self.got_no_answer()
+    }
+
+    /// True if the target fails, but has answered one of the last `fall` attempts.
+    pub(crate) fn fails_with_answer(&self) -> bool {
+        self.answering_for.is_some()
+    }
+
+    fn got_no_answer(&self) -> bool {
         use CauseKind::{ConnectionRefused, ConnectionReset, Timeout, Unreachable};
         let cause = self.latest.as_ref().and_then(|latest| latest.cause.as_ref());
-        self.health == Some(Health::Down)
-            && cause
-                .is_some_and(|cause| matches!(cause.kind, ConnectionRefused | ConnectionReset | Timeout | Unreachable))
+        cause.is_some_and(|cause| matches!(cause.kind, ConnectionRefused | ConnectionReset | Timeout | Unreachable))
     }
 
     /// Returns true if the target last reported that it rejects writes.

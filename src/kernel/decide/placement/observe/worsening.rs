@@ -1,6 +1,7 @@
 //! Notices that an outage has become another one: a part that worked when people were told about it has failed since.
 
 use crate::decide::context::{DecideContext, Inputs};
+use crate::decide::placement::observe::fault::outage_start;
 use crate::decide::regions::stored::{Direction, open_incident};
 use crate::detect::detector::Detector;
 use crate::journal::queries::has_active_run;
@@ -42,12 +43,13 @@ fn awaits_person(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, inciden
 pub(crate) fn track_working_parts(cx: &mut DecideContext<'_>, now: Now, directions: &[Direction<'_>]) {
     let (Some(first), inputs) = (directions.first(), cx.inputs()) else { return };
     let parts = open_incident(inputs, directions).map(|(owner, incident)| {
-        let began = now.mono.minus(inputs.times.since_outage(&incident.id, now.mono).unwrap_or_default());
+        let began = outage_start(inputs, now, incident);
         let is_working = |probe: &ProbeName| {
             let is_up =
                 |part: &Detector| part.health() == Some(Health::Up) && !part.in_doubt() && part.last_up > Some(began);
             // Other vantages may outvote this one, and the part would then fail anew at each evaluation.
-            inputs.monitor.detector(probe).is_some_and(is_up) && !is_down(inputs, now, probe)
+            (inputs.monitor.detector(probe).is_some_and(is_up) && !is_down(inputs, now, probe))
+                || is_still_there(inputs, now, directions, probe)
         };
         let was_down = |probe: &ProbeName| incident.extent.as_ref().is_none_or(|extent| extent.down.contains(probe));
         let mut parts = owner.scenario.when.down_probes();
@@ -72,7 +74,20 @@ pub(crate) fn new_faults(inputs: Inputs<'_>, now: Now, directions: &[Direction<'
         return Vec::new();
     }
     let known = directions.first().and_then(|first| inputs.decider.state(first.index).working_parts.as_ref());
-    known.into_iter().flatten().filter(|probe| is_down(inputs, now, probe)).cloned().collect()
+    let has_failed =
+        |probe: &&ProbeName| is_down(inputs, now, probe) && !is_still_there(inputs, now, directions, probe);
+    known.into_iter().flatten().filter(has_failed).cloned().collect()
+}
+
+/// True if a service has no database, and its only health check has failed throughout the outage but answers. Only its
+/// silence will show the loss of the region.
+fn is_still_there(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>], probe: &ProbeName) -> bool {
+    open_incident(inputs, directions).zip(inputs.monitor.detector(probe)).is_some_and(|((owner, incident), part)| {
+        owner.scenario.replication.is_empty()
+            && part.fails_with_answer()
+            && owner.scenario.when.down_probes().len() == 1
+            && inputs.decider.state(owner.index).downtime.last_recovery() <= Some(now.mono_of(incident.opened))
+    })
 }
 
 /// Returns those of the listed parts whose state has become unknown, as when a provider's API is lost with its region.
