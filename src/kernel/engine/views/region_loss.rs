@@ -14,8 +14,9 @@ use crate::decide::placement::duties::{Action, Upkeep};
 use crate::decide::placement::member::{ACTIVE, Answer, Database, Fitness, Member, Outage, OutageStage, Router, Run};
 use crate::decide::placement::observe::{Assessment, assess, unit_key};
 use crate::decide::regions::stored::{Direction, active_directions};
+use crate::detect::detector::Detector;
 use crate::model::indexes::ScenarioIndex;
-use crate::model::{Hold, Mode, Now, RegionName, ScenarioSettings, VantageId};
+use crate::model::{CauseKind, Hold, Mode, Now, RegionName, ScenarioSettings, VantageId};
 use crate::plan::layout::{Layout, Shortfall};
 use crate::plan::left_region;
 use crate::report::protection::{Reason, Unprotected};
@@ -167,8 +168,14 @@ fn lose_active_region(member: &mut Member) {
 }
 
 fn unread_part(inputs: Inputs<'_>, direction: Direction<'_>) -> Option<Unprotected> {
+    // An API that has not answered yet takes some attempts to count as silent.
+    let is_unread = |part: &Detector| match &part.latest {
+        Some(latest) => {
+            part.health().is_none() && latest.cause.as_ref().is_some_and(|cause| cause.kind == CauseKind::ControlPlane)
+        }
+        None => true,
+    };
     let mut probes = inputs.decider.parts().probes_of(direction.service());
-    let probe =
-        probes.find(|probe| inputs.monitor.detector(probe).is_some_and(|part| part.attempted_at().is_none()))?;
+    let probe = probes.find(|probe| inputs.monitor.detector(probe).is_some_and(is_unread))?;
     Some(Unprotected { reason: Reason::WarmingUp, detail: ProtectionGap::Unread { probe }.to_string() })
 }
