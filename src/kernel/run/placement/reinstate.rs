@@ -136,7 +136,7 @@ pub(super) fn lift_fence(cx: &mut RunContext<'_>, now: Now, directions: &[Direct
     let is_hold = fenced_by.is_none() && is_held_by_restart(inputs, now, first);
     let occasion = if is_hold { Occasion::EndHold } else { Occasion::LiftFence };
     let Ok(admitted) = admit(inputs, now, Request::new(occasion, first.scenario)) else { return };
-    if is_lifted_by_other(inputs, first) {
+    if is_lifted_by_other(inputs, now, first) {
         return;
     }
     let roles = first.roles(inputs.ledger);
@@ -172,10 +172,13 @@ pub(super) fn restore_traffic(cx: &mut RunContext<'_>, now: Now, direction: Dire
     }
 }
 
-/// True if another service of the same database has begun to lift the fence.
-fn is_lifted_by_other(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {
-    let shared = inputs.decider.units();
+/// True if another service of the same database has begun to lift the fence, or may have done so since it was read.
+fn is_lifted_by_other(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    let (shared, observed) = (inputs.decider.units(), Observed::new(inputs, now, direction));
     shared.group_of(direction.service()).iter().filter(|other| *other != direction.service()).any(|other| {
-        inputs.ledger.roles.get(other).is_some_and(|roles| roles.lifts > 0) && shared.covers(other, direction.service())
+        let has_begun = inputs.ledger.roles.get(other).is_some_and(|roles| roles.lifts > 0);
+        let is_unread =
+            !observed.has_source_reported_after(last_run_end(inputs, now, other)) && !observed.is_source_unanswered();
+        (has_begun || is_unread) && shared.covers(other, direction.service())
     })
 }

@@ -212,7 +212,7 @@ pub(crate) fn has_returned(inputs: Inputs<'_>, now: Now, direction: Direction<'_
     return_truth(inputs, now, direction) == Truth::True
 }
 
-fn is_away(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+pub(crate) fn is_away(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
     return_truth(inputs, now, direction) == Truth::False
 }
 

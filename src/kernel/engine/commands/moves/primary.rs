@@ -53,6 +53,10 @@ pub(crate) fn reinstate(
         return Ok(Answer::for_run(MoveAnswer::AlreadyReturning { run: &run.id, region }, &run.id));
     }
     let replaced = active.map(|run| run.id.clone());
+    // The rest of the unit would go on, and take the name or the database along.
+    let lead =
+        active.and_then(|run| inputs.ledger.lead_of(run)).filter(|lead| lead.ended.is_none() && !lead.has_moved_roles);
+    let lead = lead.map(|lead| lead.id.clone());
     let request = Request { despite: replaced.as_ref(), ..Request::new(Occasion::Reinstate, first.scenario) };
     let admitted = admit(inputs, now, request)?;
     require_accepted_loss(inputs, now, &assessment, ACTIVE, allowed_loss)?;
@@ -63,7 +67,7 @@ pub(crate) fn reinstate(
         Ok(approvers) => approvers.into_names(),
         Err(pending) => return Ok(pending),
     };
-    if let Some(replaced) = replaced {
+    for replaced in lead.into_iter().chain(replaced) {
         replace_run(cx, now, &replaced, &by, region)?;
     }
     for &direction in &assessment.directions {

@@ -4,7 +4,7 @@ use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
 use crate::decide::placement::member::Database;
 use crate::decide::placement::observe::servers::Observed;
-use crate::decide::placement::observe::standby::{standby_fact, standby_state};
+use crate::decide::placement::observe::standby::{is_away, standby_fact, standby_state};
 use crate::decide::regions::source::{DISCARD_PARAMETER, check_overwrite, check_source};
 use crate::decide::regions::stored::{Direction, store_pending};
 use crate::decide::regions::target::time_for_rejoin;
@@ -47,7 +47,7 @@ pub(crate) fn reprotect(
         Ok(approvers) => approvers.into_names(),
         Err(pending) => return Ok(pending),
     };
-    if let Some(run) = stopped_reprotect(cx.inputs(), direction) {
+    if let Some(run) = stopped_reprotect(cx.inputs(), now, direction) {
         let cause = AbortCause::Restarted { operator: by.clone() };
         cx.commit_or_refuse(now, JournalEntry::RunAborting { run, cause, compensate: false })?;
         drive(cx, now);
@@ -88,7 +88,7 @@ fn regions_in_need<'a>(
             _ => needy.push(direction),
         }
     }
-    needy.sort_by_key(|direction| direction.active_run(inputs.ledger).is_none());
+    needy.sort_by_key(|direction| (is_away(inputs, now, *direction), direction.active_run(inputs.ledger).is_none()));
     let obstacle = if needy.is_empty() { absent } else { None };
     match obstacle {
         Some((direction, state)) => Err(Refusal::new(MoveRefusal::StandbyAbsent {
@@ -105,10 +105,14 @@ fn is_rising(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
         && Observed::new(inputs, now, direction).is_target_responding()
 }
 
-/// Returns the service's reprotect run if it waits for an operator. The command replaces it.
-fn stopped_reprotect(inputs: Inputs<'_>, direction: Direction<'_>) -> Option<RunId> {
-    let run = inputs.ledger.active_run_of(direction.service())?;
-    (run.is_reprotect() && run.is_parked() && run.abort.is_none()).then(|| run.id.clone())
+/// Returns the service's reprotect run if it waits for an operator, or for another region that has gone. The command
+/// replaces it.
+fn stopped_reprotect(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<RunId> {
+    let run =
+        inputs.ledger.active_run_of(direction.service()).filter(|run| run.is_reprotect() && run.abort.is_none())?;
+    let is_for_lost_region = Direction::named(inputs.settings, inputs, &run.scenario)
+        .is_some_and(|other| other.index != direction.index && is_away(inputs, now, other));
+    (run.is_parked() || is_for_lost_region).then(|| run.id.clone())
 }
 
 /// Returns the plan if it may start now.
@@ -127,7 +131,7 @@ fn check_reprotect(
     let plan = bind_plan(inputs.settings, name, &arguments);
     let plan =
         plan.ok_or_else(|| Refusal::new(MoveRefusal::NoReprotectPlan { standby, scenario: &direction.scenario.name }))?;
-    let replaced = stopped_reprotect(inputs, direction);
+    let replaced = stopped_reprotect(inputs, now, direction);
     let request = Request { despite: replaced.as_ref(), ..Request::new(Occasion::Reprotect, direction.scenario) };
     let admitted = admit(inputs, now, request)
         .map_err(|reason| Refusal::new(MoveRefusal::ReprotectNotAdmitted { standby, reason: &reason }))?;
