@@ -124,11 +124,13 @@ impl fmt::Display for Offer {
     }
 }
 
-/// What does not work in a region that is offered.
+/// What speaks against a region that is offered.
 #[derive(Clone, Debug)]
 pub(crate) enum Caveat {
     DatabasesDown(Vec<ProbeName>),
     ApplicationNotUp,
+    /// The primary in this region works, and no fence may reach it.
+    OldSideGoesOn(RegionName),
 }
 
 impl fmt::Display for Caveat {
@@ -138,6 +140,7 @@ impl fmt::Display for Caveat {
                 let verb = if probes.len() > 1 { "are" } else { "is" };
                 write!(f, "although {} {verb} down", join(probes, " and "))
             }
+            Self::OldSideGoesOn(region) => write!(f, "although {region} may take writes until its clients have left"),
             Self::ApplicationNotUp => f.write_str("although its application is not up"),
         }
     }

@@ -35,6 +35,7 @@ pub(crate) enum ConflictFact {
     },
     ActiveLostData,
     MoveIsStuck,
+    TargetIsLost,
     ActiveIsStandby,
     ActiveIsFenced,
     TwoWritable {
@@ -85,6 +86,9 @@ impl fmt::Display for ConflictReport {
                 "the database in {active} is empty, older or another one: {other} has data that it lacks, and is not \
                  overwritten"
             ),
+            ConflictFact::TargetIsLost => {
+                format!("the database in {other} was lost during the move, and that in {active} answers")
+            }
             ConflictFact::MoveIsStuck => {
                 format!("{active} is fenced or stopped, and its clients cannot be moved to {other}")
             }

@@ -56,6 +56,7 @@ pub(crate) enum ReasonToStay {
     ActiveServes { service: ServiceName, active: RegionName },
     ActiveHasMore { service: ServiceName, active: RegionName },
     RouterFails { service: ServiceName, active: RegionName },
+    TargetFails { service: ServiceName, target: RegionName },
 }
 
 impl fmt::Display for ReasonToStay {
@@ -65,6 +66,7 @@ impl fmt::Display for ReasonToStay {
             Self::ActiveHasMore { service, active } => {
                 write!(f, "{active} still has the clients of {service}, and writes that the move would lose")
             }
+            Self::TargetFails { service, target } => write!(f, "{service} does not work in {target}"),
             Self::RouterFails { service, active } => {
                 write!(f, "the clients of {service} cannot be moved from {active}")
             }

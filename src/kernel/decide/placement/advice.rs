@@ -10,15 +10,18 @@ use crate::decide::placement::amount::Amount;
 use crate::decide::placement::choices::{Choice, Obstacle};
 use crate::decide::placement::duties::Conflict;
 use crate::decide::placement::member::{
-    ACTIVE, Data, Database, Fitness, Member, MoveStage, Pace, RegionId, Replication, Router, Traffic, Writes,
+    ACTIVE, Application, Data, Database, Fitness, Member, MoveStage, Pace, RegionId, Replication, Router, Traffic,
+    Writes,
 };
 use crate::decide::placement::observe::control::{other_daemon, unknown_epoch};
+use crate::decide::placement::observe::fences::fencing_move;
 use crate::decide::placement::observe::servers::{Observed, missing_databases};
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::serving::{Serving, serving};
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::source::check_source;
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
+use crate::decide::replication::replica_veto::replica_veto;
 use crate::event::Command;
 use crate::journal::state::run::RunLedger;
 use crate::model::time_format::{allowance_for, with_growth};
@@ -128,12 +131,18 @@ pub(crate) fn with_alternatives<'a>(inputs: Inputs<'_>, now: Now, run: &RunLedge
             && stay.is_offered()
             && stay.loss <= assessment.ruling.choice(to).loss;
         let is_best = assessment.ruling.choices.first() == Some(&stay) && stay.obstacle.is_none();
+        let is_safe_choice_first = || {
+            first_offer(inputs, now, &assessment)
+                .is_some_and(|first| first != to && assessment.ruling.choice(first).is_affordable())
+        };
         if is_best && member.serves(ACTIVE) {
             Some(ReasonToStay::ActiveServes { service, active })
         } else if is_best && assessment.ruling.choice(to).obstacle == Some(Obstacle::Router) {
             Some(ReasonToStay::RouterFails { service, active })
         } else if has_fuller_side && first_offer(inputs, now, &assessment) == Some(ACTIVE) {
             Some(ReasonToStay::ActiveHasMore { service, active })
+        } else if member[to].application == Application::Down && run.may_have_promoted() && is_safe_choice_first() {
+            Some(ReasonToStay::TargetFails { service, target: assessment.name(to).clone() })
         } else {
             None
         }
@@ -161,8 +170,11 @@ pub(crate) fn conflict_report(
                 .into_iter()
                 .map(|(_, offer)| offer)
                 .next()
-                .filter(|offer| {
-                    member.outage.is_some() && matches!(offer.remedy, Remedy::Failover { allowance: Some(_) })
+                .filter(|offer| match (member.outage, assessment.ruling.target) {
+                    (None, Some(target)) => {
+                        is_stay_contested(member) && allowance(inputs, now, assessment, target).is_some()
+                    }
+                    _ => matches!(offer.remedy, Remedy::Failover { allowance: Some(_) }),
                 })
                 .map(|offer| offer.to_string()),
         },
@@ -175,6 +187,7 @@ pub(crate) fn conflict_report(
             ConflictFact::TwoWritable { with_clients, is_in_window: member.is_in_window }
         }
         Conflict::ActiveLostData => ConflictFact::ActiveLostData,
+        Conflict::MoveIsStuck if member[region].database == Database::Down => ConflictFact::TargetIsLost,
         Conflict::MoveIsStuck => ConflictFact::MoveIsStuck,
         Conflict::ActiveIsStandby => ConflictFact::ActiveIsStandby,
         Conflict::ActiveIsFenced => ConflictFact::ActiveIsFenced,
@@ -266,6 +279,11 @@ fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<(Reg
             Obstacle::PartMissing => Caveat::DatabasesDown(missing_databases(inputs, assessment.direction(region))),
             _ => Caveat::ApplicationNotUp,
         });
+        let caveat = caveat.or_else(|| {
+            let is_alive =
+                region != ACTIVE && replica_veto(inputs, now, assessment.direction(region).scenario).is_some();
+            is_alive.then(|| Caveat::OldSideGoesOn(assessment.name(ACTIVE).clone()))
+        });
         let (goal, remedy) = if region == ACTIVE {
             (Goal::Stay, stay_remedy(inputs, now, assessment)?)
         } else {
@@ -281,8 +299,15 @@ fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<(Reg
     let mut choices = assessment.ruling.choices.clone();
     let has_fuller_copy = member.others().any(|id| member[id].data == Data::Fuller);
     match serving(inputs, now, assessment) {
+        // What the fuller copy is worth shows only when its rejoin has ended.
+        _ if has_fuller_copy && member.serves(ACTIVE) && is_fuller_copy_being_overwritten(inputs, assessment) => {
+            choices.clear()
+        }
         // The only command would give up the main database for a cache.
         Serving::From(ACTIVE) if has_fuller_copy && stay_remedy(inputs, now, assessment).is_none() => choices.clear(),
+        Serving::From(ACTIVE) | Serving::Nowhere if may_stay_in_vain(inputs, now, assessment) => {
+            choices.sort_by_key(|choice| choice.region == ACTIVE || !choice.is_affordable());
+        }
         Serving::From(region) | Serving::Probably(region) => choices.sort_by_key(|choice| choice.region != region),
         Serving::Nowhere => {}
     }
@@ -292,6 +317,22 @@ fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<(Reg
         choices.insert(0, Choice { obstacle: None, ..assessment.ruling.choice(target) });
     }
     choices.into_iter().filter_map(offer).collect()
+}
+
+/// True if the active database has no room, or the application was down before this daemon's fence.
+fn may_stay_in_vain(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> bool {
+    let has_failed_before_fence = assessment.member.outage.is_some()
+        && fencing_move(inputs, now, &assessment.directions).is_some_and(|(_, run)| run.is_outage_switchover());
+    has_failed_before_fence || Observed::new(inputs, now, assessment.direction(ACTIVE)).is_source_full()
+}
+
+fn is_fuller_copy_being_overwritten(inputs: Inputs<'_>, assessment: &Assessment<'_>) -> bool {
+    let member = &assessment.member;
+    let fuller = member.others().filter(|id| member[*id].data == Data::Fuller).map(|id| assessment.direction(id));
+    fuller
+        .flat_map(|own| own.sharing(inputs.settings, inputs).chain([own]))
+        .filter_map(|direction| direction.active_run(inputs.ledger))
+        .any(|run| run.is_reprotect() && run.has_changes() && !run.is_failing())
 }
 
 /// Returns whose writes the choice of a region gives up, and how many.

@@ -159,6 +159,8 @@ fn ending(member: &Member, current: Move, alternatives: &[Choice]) -> Option<End
     // An operator may take the clients from a region that serves, but has not seen what it takes while the move waits.
     let is_fresh_order = current.kind == MoveKind::Ordered && matches!(current.pace, Pace::Advancing | Pace::Halted);
     let rival = member.serving_rivals().find(|id| *id != current.to && !is_fresh_order);
+    let is_old_side_fuller =
+        !is_reversible && target.lacks > Writes::WithinRpo && member.serves(ACTIVE) && stay.is_affordable();
     match (current.kind, current.pace) {
         _ if current.stage == MoveStage::Routed => None,
         _ if rival.is_some() => rival.map(Ending::OtherServes),
@@ -172,6 +174,7 @@ fn ending(member: &Member, current: Move, alternatives: &[Choice]) -> Option<End
         (_, Pace::SourceLost) => is_reversible.then_some(Ending::SourceIsLost),
         (_, Pace::FenceFailed) => Some(Ending::FenceFailed),
         (_, Pace::Overtaken) => (member.serves(ACTIVE) && stay.is_affordable()).then_some(Ending::Overtaken),
+        (MoveKind::Failover, Pace::Stuck | Pace::Overdue) if is_old_side_fuller => Some(Ending::Overtaken),
         (_, Pace::Stuck | Pace::Overdue | Pace::TargetLost) => {
             let better = alternatives.iter().find(|other| may_replace(member, current, **other))?;
             Some(Ending::BetterChoice(better.region))

@@ -63,7 +63,7 @@ pub(crate) enum Conflict {
     OtherDaemon,
     UnknownEpoch,
     ActiveLostData,
-    /// A move has fenced or stopped the old side and does not finish, and every way out may lose writes.
+    /// A move has cut off the clients or lost its target, and every way out may lose writes.
     MoveIsStuck,
     ActiveIsStandby,
     ActiveIsFenced,
@@ -232,7 +232,7 @@ fn run_in_the_way(member: &Member, remedy: Action) -> Option<Ending> {
     let is_futile = match run {
         Run::Rejoin { is_stopped: true, .. } | Run::AfterMove | Run::Maintenance => true,
         Run::Rejoin { is_by_operator, .. } => !is_rejoin_way_out(member) || (!is_by_operator && member.outage?.is_late),
-        Run::Reinstate { is_overdue } => {
+        Run::Reinstate { is_overdue, .. } => {
             let has_standby = member.others().any(|id| member[id].database == Database::Standby);
             // Once the database takes writes, the run only waits for an application that has failed.
             let has_done_all = member[ACTIVE].database == Database::Writable;
@@ -323,9 +323,11 @@ fn may_fence(member: &Member, id: RegionId) -> bool {
 
     let region = member[id];
     let follows = region.replication == Replication::FromActive;
+    let are_returning = matches!(member.run, Some(Run::Reinstate { has_routed: true, .. }));
     // The active database        this database    its standing  the clients
     match (member[ACTIVE].database, region.database, region.standing, member.clients(id)) {
         (Writable,                Writable,        Replaced,     AtActive | Unobserved) => true,
+        (Writable,                Writable,        Replaced,     _) => are_returning,
         (Down | Unknown | Fenced, Writable,        Replaced,     AtActive) => true,
         (Writable,                Writable,        Outdated,     AtActive) => true,
         (Writable,                WritableStandby, standing,     AtActive) => follows || standing == Replaced,
@@ -347,7 +349,13 @@ fn conflict(member: &Member, id: RegionId, action: Action) -> Option<Conflict> {
         let needs_operator = action == Action::Wait && current.pace != Pace::Advancing;
         let is_cut_off =
             active.database == Database::Fenced || (current.has_stopped_workloads && active.database.can_serve());
-        return (is_stuck && needs_operator && is_cut_off).then_some(Conflict::MoveIsStuck);
+        let stay = own_choice(member, ACTIVE);
+        let has_only_costly_way_back = (current.to, current.pace, region.database)
+            == (id, Pace::TargetLost, Database::Down)
+            && stay.is_offered()
+            && stay.loss > Writes::WithinRpo;
+        return (needs_operator && ((is_stuck && is_cut_off) || has_only_costly_way_back))
+            .then_some(Conflict::MoveIsStuck);
     }
     let is_refused = member.outage.is_some_and(|outage| outage.answer == Answer::Refused);
     match (active.database, region.database) {
@@ -372,6 +380,8 @@ fn conflict(member: &Member, id: RegionId, action: Action) -> Option<Conflict> {
         (Database::Standby | Database::WritableStandby, _) => Some(Conflict::ActiveIsStandby),
         (Database::Fenced, _) => Some(Conflict::ActiveIsFenced),
         (Database::Unknown, Database::Writable) if region.standing == Standing::Current => None,
+        // The clients are with neither, which matters more.
+        (_, Database::Writable) if active.traffic == Traffic::Elsewhere && is_traffic_astray(member) => None,
         (_, Database::Writable) => Some(Conflict::TwoWritable),
         (_, Database::WritableStandby) => Some(Conflict::WritableStandby),
         _ if region.traffic == Traffic::Here => Some(Conflict::TrafficAtStandby),

@@ -243,6 +243,8 @@ pub(crate) enum Run {
     /// It makes the active region the primary again.
     Reinstate {
         is_overdue: bool,
+        /// True once the router has accepted that the clients return.
+        has_routed: bool,
     },
     /// It makes another region a standby.
     Rejoin {

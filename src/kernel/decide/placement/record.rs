@@ -6,7 +6,7 @@ use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::placement::advice::{conflict_report, first_offer, offers_discard};
 use crate::decide::placement::decision::Course;
 use crate::decide::placement::duties::{Action, Conflict, Duties, breaks_silence};
-use crate::decide::placement::member::{ACTIVE, Clients, Control, RegionId, Writes};
+use crate::decide::placement::member::{ACTIVE, Clients, Control, RegionId, Traffic, Writes};
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::control::{can_adopt, take_control, unknown_epoch};
 use crate::decide::placement::observe::servers::Observed;
@@ -55,7 +55,8 @@ fn find(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, duties: &Duti
     let is_clear = !matches!(serving(inputs, now, assessment), Serving::Probably(ACTIVE));
     let first_offer = if is_clear { first_offer(inputs, now, assessment) } else { None };
     let offers_discard = offers_discard(inputs, now, assessment);
-    let conflict = ReportedConflict { conflict, first_offer, is_silenced, offers_discard };
+    let has_traffic = conflict.0 == Conflict::TwoWritable && assessment.member[conflict.1].traffic == Traffic::Here;
+    let conflict = ReportedConflict { conflict, first_offer, is_silenced, offers_discard, has_traffic };
     let reported = inputs.decider.state(assessment.direction(ACTIVE).index).reported_conflict;
     (!is_reported || reported != Some(conflict)).then_some(Finding::Conflict(conflict))
 }
@@ -142,11 +143,14 @@ fn record(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, fin
             // It pages again only if whoever read the first page must now do something else.
             let is_news = !has_paged
                 || was_silenced
+                // The page of an earlier process may have said to stay.
+                || (earlier.is_none() && reported.first_offer.is_some_and(|region| region != ACTIVE))
                 || earlier.is_some_and(|earlier| {
                     earlier.first_offer != reported.first_offer
                         || (has_two_primaries(reported) && !has_two_primaries(earlier))
                         || own_command(earlier) != own_command(reported)
                         || (reported.offers_discard && !earlier.offers_discard)
+|| (reported.has_traffic && !earlier.has_traffic)
                 })
                 || !assessment.member.all().any(|region| assessment.member.serves(region));
             let importance = if is_news { Importance::Page } else { Importance::Info };

@@ -1,7 +1,7 @@
 //! Finds the region whose databases the clients write to. Advice that keeps them comes before any cheaper one.
 
 use crate::decide::context::Inputs;
-use crate::decide::placement::member::{ACTIVE, Data, Database, RegionId, Standing, Traffic};
+use crate::decide::placement::member::{ACTIVE, Data, Database, RegionId, Standing, Traffic, Writes};
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::identity::{LostData, lost_data};
 use crate::decide::placement::observe::writers::{has_source_failed_since_promotion, is_source_in_use};
@@ -35,6 +35,8 @@ pub(super) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
         return match lost_data(inputs, now, assessment.direction(fuller)) {
             LostData::OfCache => Serving::From(ACTIVE),
             LostData::Unclear => Serving::Probably(ACTIVE),
+            // Another service of the unit would pay for it with a database that is whole.
+            LostData::OfMainDatabase if assessment.ruling.choice(fuller).loss_of_others > Writes::WithinRpo => Serving::Probably(ACTIVE),
             LostData::OfMainDatabase => Serving::Nowhere,
         };
     }

@@ -45,6 +45,7 @@ fn every_advice() {
         Caveat::DatabasesDown(vec!["shop-cache-west".into()]),
         Caveat::DatabasesDown(vec!["shop-cache-west".into(), "shop-queue-west".into()]),
         Caveat::ApplicationNotUp,
+        Caveat::OldSideGoesOn("east".into()),
     ];
     let costs = [
         Cost::Nothing,

@@ -20,6 +20,7 @@ fn every_conflict() {
         UnknownEpochBeforeUpgrade { epoch: Epoch(7) },
         ActiveLostData,
         MoveIsStuck,
+        TargetIsLost,
         ActiveIsStandby,
         ActiveIsFenced,
         TwoWritable { with_clients: vec![east(), "west".into()], is_in_window: false },

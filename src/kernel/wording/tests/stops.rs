@@ -26,6 +26,7 @@ fn every_stop() {
         ReasonToStay::ActiveServes { service: "shop".into(), active: "east".into() },
         ReasonToStay::ActiveHasMore { service: "shop".into(), active: "east".into() },
         ReasonToStay::RouterFails { service: "shop".into(), active: "east".into() },
+        ReasonToStay::TargetFails { service: "shop".into(), target: "west".into() },
     ];
     let sections = [
         format!("# Stop\n{}\n{past_no_return}\n", refused(run, step)),

@@ -60,7 +60,7 @@ pub(super) fn observe_run(inputs: Inputs<'_>, now: Now, directions: &[Direction<
     } else if run.is_reinstatement() {
         let allowed = plan_duration(inputs.ledger, &run.plan).saturating_mul(2).max(MIN_PATIENCE_WITH_STEP);
         let is_overdue = run.is_own_reinstatement() && inputs.times.since_start(&run.id, now.mono) > Some(allowed);
-        Run::Reinstate { is_overdue }
+        Run::Reinstate { is_overdue, has_routed: run.has_routed() }
     } else if watch.is_maintenance() {
         Run::Maintenance
     } else {

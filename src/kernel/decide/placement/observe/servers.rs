@@ -10,7 +10,7 @@ use crate::decide::regions::stored::{Direction, active_directions, last_run_end}
 use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::check_lineage;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{Condition, Epoch, Health, MonoTime, Now, ProbeName, RegionName, Role, ServiceName};
+use crate::model::{Condition, Epoch, Health, MonoTime, Now, ProbeName, RegionName, Role, ServiceName, Symptom};
 use crate::wording::placement::ForeignRecord;
 
 /// Returns the state that a database's probe has reported since `since`.
@@ -141,6 +141,11 @@ impl<'a> Observed<'a> {
     /// True if a database in `from` has failed its latest attempts, although it may not count as down yet.
     pub(crate) fn is_source_failing(self) -> bool {
         self.sources().any(|source| source.first_bad().is_some())
+    }
+
+    /// True if a database in `from` has last reported that it cannot store a commit.
+    pub(crate) fn is_source_full(self) -> bool {
+        self.sources().any(|source| source.has(Symptom::StorageFull))
     }
 
     /// True if every part whose failure is an outage of `from` has been tried, and none has ever been seen working.
