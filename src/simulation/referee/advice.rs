@@ -28,7 +28,8 @@ pub(super) fn check(player: &Player<'_>, memory: &Memory, page: &Page, read_comm
     if let Err(refusal) = insist(&mut copy, &commands, first) {
         // The page may say what has to be done first, or may have been overtaken.
         let has_changed = copy.trace().entries.len() > player.trace().entries.len();
-        return if has_changed || !first.can_act() {
+        let is_overtaken = page.at <= memory.last_event + first.limits.first_failure && page.at < first.own.known_at;
+        return if has_changed || is_overtaken || !first.can_act() {
             None
         } else {
             found(first, Breach::AdviceRefused, format!("which is refused: {refusal}"))

@@ -151,7 +151,7 @@ fn sides_with(scene: Scene<'_>, test: fn(&Server) -> bool) -> Option<String> {
 
 fn ignored(scene: Scene<'_>) -> Option<String> {
     let chosen = scene.own.chosen?;
-    (scene.can_act() && scene.could_serve(chosen))
+    (scene.can_act() && scene.could_serve(chosen) && !scene.has_pool_out_of_reach(chosen))
         .then(|| format!("an operator has chosen {}, which could serve and does not", scene.name(chosen)))
 }
 

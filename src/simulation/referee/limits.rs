@@ -20,6 +20,8 @@ pub(super) struct Limits {
     pub(super) rpo: Duration,
     /// A daemon need not know what has been so for less than this.
     pub(super) noticed: Duration,
+    /// The time from a fault to the end of the first attempt that fails.
+    pub(super) first_failure: Duration,
     /// The time from a fault to the start of a move.
     pub(super) reaction: Duration,
     /// The time from there until every client has followed, by the estimates.
@@ -56,6 +58,10 @@ impl Limits {
             rto: longest(&|own| Some(own.rto.get())),
             rpo: scenarios.iter().filter_map(|own| own.rpo.map(HumanDuration::get)).max().unwrap_or_default(),
             noticed,
+            first_failure: longest(&|own| {
+                let probes = own.when.down_probes().into_iter().filter_map(|probe| settings.probe(&probe));
+                probes.map(|probe| probe.interval.get() + probe.timeout.get()).max()
+            }),
             reaction: noticed + wait + DECISION_TIME,
             longest_move: longest(&|own| length(&own.plan).max(length(&own.regions.as_ref()?.switchover))) + ttl,
             reprotect: longest(&|own| length(&own.regions.as_ref()?.reprotect)),

@@ -16,6 +16,8 @@ pub(super) fn owed(scene: Scene<'_>, server: ServerId, missing: &Writes) -> Writ
     for &holder in database.into_iter().flat_map(|database| &database.servers) {
         let memory = &scene.memory.servers[holder];
         if memory.reached_since.is_some_and(|since| since + scene.limits.noticed <= decided_at) {
+            // What a replaced primary passes on after the promotion is judged as that primary's.
+            let missing = missing.without(&memory.relayed);
             owed.add(&missing.shared_with(&databases[holder].log));
             owed.add(&missing.shared_with(&memory.overwritten));
         }
@@ -23,9 +25,18 @@ pub(super) fn owed(scene: Scene<'_>, server: ServerId, missing: &Writes) -> Writ
     owed.without(&databases.cluster(server).destroyed)
 }
 
-/// Returns what the servers that now serve the customers lack within the rules.
+/// Returns what the servers that now serve the customers, or that a finished move has chosen, lack within the rules.
 pub(super) fn settled(scene: Scene<'_>) -> Vec<(ServerId, Writes)> {
-    let Some(entry) = scene.world.entry(scene.service).filter(|_| scene.is_served()) else { return Vec::new() };
+    let has_moved = |entry: &usize| {
+        scene.own.committed_at.is_some()
+            && scene.servers(*entry).all(|server| server.takes_writes())
+            && *entry != scene.own.served_by
+            && scene.moves().next().is_none()
+            && scene.primary() == Some(*entry)
+    };
+    let Some(entry) = scene.world.entry(scene.service).filter(|entry| scene.is_served() || has_moved(entry)) else {
+        return Vec::new();
+    };
     let missing = scene.world.used_servers(scene.service, entry).map(|server| (server, scene.missing(server)));
     let settle = |(server, missing): (ServerId, Writes)| {
         let owed = owed(scene, server, &missing);

@@ -56,6 +56,10 @@ pub(super) struct ServerMemory {
     pub(super) seen: Writes,
     /// The writes that it had when the daemon overwrote it.
     pub(super) overwritten: Writes,
+    /// For a standby, the writes that it had while its primary was the one that is meant to serve.
+    pub(super) before_move: Writes,
+    /// The writes that it has received since, from that primary.
+    pub(super) relayed: Writes,
     /// For a standby, the time since which positions show that it has more than its primary.
     pub(super) ahead_since: Option<MonoTime>,
     pub(super) is_fuller_copy: bool,

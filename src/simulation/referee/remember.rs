@@ -54,6 +54,11 @@ fn servers(memory: &mut Memory, world: &World<'_>) {
         if own.reached_since.is_some_and(|since| now >= since + noticed) {
             own.seen.clone_from(&server.log);
         }
+        if server.source.is_some_and(|source| source != databases.serving(id)) {
+            own.relayed.add(&server.log.without(&own.before_move));
+        } else {
+            own.before_move.clone_from(&server.log);
+        }
         // Beside a primary without clients, it may hold writes that a person has given up.
         let is_shorter = |source: ServerId| {
             databases[source].log.duration() < server.log.duration()
@@ -131,6 +136,15 @@ fn is_ordinary(action: &Action) -> bool {
 /// The world is still as it was before the event.
 pub(super) fn event(memory: &mut Memory, world: &World<'_>, engine: &Engine, action: &Action) {
     for index in 0..world.services.len() {
+        let own = &mut memory.services[index];
+        // A daemon that dies before it has seen a failure had no reason to record what the standbys lack.
+        if matches!(action, Action::Daemon(DaemonEvent::Restarts(_)))
+            && world.now <= memory.last_event + own.limits.first_failure
+        {
+            own.promise.take_if(|promise| {
+                promise.breach == Breach::ProtectedButNotBack && !world.services[index].databases.is_empty()
+            });
+        }
         if !is_upkeep(action) {
             memory.services[index].promise = promise(Scene::new(world, engine, memory, index), action);
         }
@@ -210,7 +224,8 @@ fn promise(scene: Scene<'_>, action: &Action) -> Option<Promise> {
         && scene.can_act()
         && !scene.is_in_window()
         && scene.unit().all(Scene::is_seen_to_serve)
-        && scene.router_works();
+        && scene.router_works()
+        && !scene.has_unmeasured_rival();
     let (breach, time) = match action {
         Action::Place { name, is_up: false, .. }
             if promised_region(scene, scene.memory.shown.as_ref()?)?.as_str() == name =>

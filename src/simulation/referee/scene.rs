@@ -175,7 +175,10 @@ impl<'s> Scene<'s> {
             let reported = member.servers(own).filter_map(|server| server.provider).map(|provider| provider.lag).max();
             member.lacks(own) + reported.unwrap_or_default() <= member.limits.rpo.saturating_sub(MARGIN)
         };
-        self.could_serve(region) && self.for_unit(region, is_within_rpo)
+        // An emptied server is no standby, even if the others have copied its loss.
+        let is_emptied =
+            self.primary() != Some(region) && self.servers(region).any(|server| server.log.duration() < MARGIN);
+        self.could_serve(region) && !is_emptied && self.for_unit(region, is_within_rpo)
     }
 
     pub(super) fn safe_choice(self) -> Option<usize> {
@@ -227,6 +230,19 @@ impl<'s> Scene<'s> {
         !self.router_works()
             || self.world.steps.has_faults()
             || self.related().any(|other| other.service.regions().any(|region| is_hidden(other, region)))
+    }
+
+    /// True if a second primary takes writes, and its provider does not show whether anybody has written there.
+    pub(super) fn has_unmeasured_rival(self) -> bool {
+        let others = self.service.regions().filter(|region| Some(*region) != self.primary());
+        others.flat_map(|region| self.servers(region)).any(|server| server.provider.is_some() && server.takes_writes())
+    }
+
+    /// True if the application in a region holds connections to a server that the daemon does not reach.
+    pub(super) fn has_pool_out_of_reach(self, region: usize) -> bool {
+        let mut used = self.world.used_servers(self.service, region);
+        self.service.keeps_connections
+            && used.any(|server| !self.world.network.are_linked(DAEMON, self.world.databases[server].place()))
     }
 
     /// Returns the unit's moves that have not ended.

@@ -150,7 +150,7 @@ impl Databases {
     }
 
     /// Returns the primary that is meant to get the writes of the server's cluster.
-    pub(super) fn serving(&self, server: ServerId) -> ServerId {
+    pub(in crate::simulation) fn serving(&self, server: ServerId) -> ServerId {
         self.cluster(server).primary
     }
 
