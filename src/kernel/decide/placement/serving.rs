@@ -36,7 +36,9 @@ pub(super) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
             LostData::OfCache => Serving::From(ACTIVE),
             LostData::Unclear => Serving::Probably(ACTIVE),
             // Another service of the unit would pay for it with a database that is whole.
-            LostData::OfMainDatabase if assessment.ruling.choice(fuller).loss_of_others > Writes::WithinRpo => Serving::Probably(ACTIVE),
+            LostData::OfMainDatabase if assessment.ruling.choice(fuller).loss_of_others > Writes::WithinRpo => {
+                Serving::Probably(ACTIVE)
+            }
             LostData::OfMainDatabase => Serving::Nowhere,
         };
     }
