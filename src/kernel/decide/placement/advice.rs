@@ -305,7 +305,7 @@ fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<(Reg
         }
         // The only command would give up the main database for a cache.
         Serving::From(ACTIVE) if has_fuller_copy && stay_remedy(inputs, now, assessment).is_none() => choices.clear(),
-        Serving::From(ACTIVE) | Serving::Nowhere if may_stay_in_vain(inputs, now, assessment) => {
+        Serving::From(ACTIVE) | Serving::Nowhere if is_active_likely_to_fail(inputs, now, assessment) => {
             choices.sort_by_key(|choice| choice.region == ACTIVE || !choice.is_affordable());
         }
         Serving::From(region) | Serving::Probably(region) => choices.sort_by_key(|choice| choice.region != region),
@@ -320,7 +320,7 @@ fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<(Reg
 }
 
 /// True if the active database has no room, or the application was down before this daemon's fence.
-fn may_stay_in_vain(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> bool {
+fn is_active_likely_to_fail(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> bool {
     let has_failed_before_fence = assessment.member.outage.is_some()
         && fencing_move(inputs, now, &assessment.directions).is_some_and(|(_, run)| run.is_outage_switchover());
     has_failed_before_fence || Observed::new(inputs, now, assessment.direction(ACTIVE)).is_source_full()
