@@ -6,6 +6,8 @@ mod testbed;
 use anyhow::Result;
 
 use self::testbed::{Daemon, EAST, Regions, WEST};
+use crate::fixture::WAIT_TIMEOUT;
+use crate::fleet::eventually;
 
 async fn start_protected(services: &[&'static str]) -> Result<(Regions, Daemon)> {
     let regions = Regions::start().await?;
@@ -24,7 +26,8 @@ async fn fail_over(regions: &mut Regions, daemon: &Daemon, to: usize) -> Result<
 /// A daemon that did not watch the move cannot bound what only the old primary has, and leaves its rejoin to a person.
 async fn rejoin_as_the_page_says(daemon: &Daemon, service: &str) -> Result<()> {
     daemon.wait_for_page(&format!("a standby only by `failoverd reprotect {service}`")).await?;
-    daemon.run(&["reprotect", service]).await
+    // The command is refused until a probe has seen that the region is back.
+    eventually(WAIT_TIMEOUT, "the reprotect", async || daemon.run(&["reprotect", service]).await).await
 }
 
 #[tokio::test]
@@ -122,6 +125,7 @@ async fn service_that_is_renamed_after_a_failover_stays_where_it_runs() -> Resul
     fail_over(&mut regions, &daemon, WEST).await?;
     daemon.configure(&regions, &["store"])?;
     daemon.run(&["reload"]).await?;
+    daemon.wait_until_active(WEST).await?;
 
     regions.recover_east().await?;
     rejoin_as_the_page_says(&daemon, "store").await?;
