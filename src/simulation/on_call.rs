@@ -101,7 +101,11 @@ impl OnCall {
             return denies.then(|| format!("deny {request}"));
         }
         let is_upkeep = |other: &&String| {
-            stays(world, other) || other.starts_with("reprotect") || (*other == line && line.starts_with("step"))
+            // A page that must move the service to where it serves offers `reprotect` as the way to stay elsewhere.
+            let keeps_other_side = page.commands.iter().any(|choice| stays(world, choice));
+            stays(world, other)
+                || (other.starts_with("reprotect") && !keeps_other_side)
+                || (*other == line && line.starts_with("step"))
         };
         if knows_of_test(world) { None } else { page.commands.iter().find(is_upkeep).cloned() }
     }

@@ -204,7 +204,9 @@ fn warn_of_rpo(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, id: &
 /// Suggests the reprotect after which the service can move with all its writes, if only its application has failed.
 fn suggest_rejoin(inputs: Inputs<'_>, now: Now, service: &ServiceName) -> Option<Suggestion> {
     let assessment = assess(inputs.settings, inputs, now, service)?;
-    assessment.member.others().find_map(|id| {
+    let mut regions: Vec<_> = assessment.member.others().collect();
+    regions.sort_by_key(|id| assessment.member[*id].was_tried);
+    regions.into_iter().find_map(|id| {
         let (direction, region) = (assessment.direction(id), assessment.member[id]);
         let plan = inputs.settings.plan(direction.pair.reprotect.as_ref()?)?;
         let is_possible = matches!(region.database, Database::Fenced | Database::Writable | Database::Standby)

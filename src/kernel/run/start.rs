@@ -11,15 +11,12 @@ use crate::decide::regions::stored::{Direction, is_standby_run};
 use crate::journal::state::incident::Incident;
 use crate::journal::state::run::StepState;
 use crate::journal::writer::nothing_depends_on;
-use crate::model::AbortCause;
-use crate::model::EffectKind;
-use crate::model::Step;
 use crate::model::execution::touch::ResourceKind;
 use crate::model::response::service_roles::SharedMove;
 use crate::model::text::without_output;
 use crate::model::{
-    Arguments, Importance, JournalEntry, NoticeKind, Now, Plan, PlanName, Purpose, RunId, RunKind, ScenarioSettings,
-    Settings,
+    AbortCause, Arguments, EffectKind, Importance, JournalEntry, NoticeKind, Now, Plan, PlanName, Purpose, RunId,
+    RunKind, ScenarioSettings, Settings, Step,
 };
 use crate::notify::context::Emitter;
 use crate::plan::moves::{moves, steps_before};
@@ -128,7 +125,7 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, 
     if admitted.leads()
         && let Some(direction) = direction
     {
-        enlist_services(cx, now, direction, &run);
+        enlist_services(cx, now, &direction.moving_along(cx.settings, cx.inputs()), &run);
     }
     if is_drill {
         let subject = RunFact::Started { purpose: &purpose, is_lossless: false }.of(&run);
@@ -166,12 +163,12 @@ fn cancel_fence(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>) {
     }
 }
 
-/// Records for each other service of the unit that it must accompany this run.
-fn enlist_services(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, lead: &RunId) {
+/// Records for these other services of the unit that they must accompany this run.
+pub(crate) fn enlist_services(cx: &mut RunContext<'_>, now: Now, others: &[Direction<'_>], lead: &RunId) {
     if moves(&cx.journal.run(lead).plan).next().is_none() {
         return;
     }
-    for other in direction.moving_along(cx.settings, cx.inputs()) {
+    for other in others {
         other.update_roles(&mut cx.decide_context(), now, |roles| {
             roles.shared_move = Some(SharedMove { lead: lead.clone(), run: None });
             roles.request = None;

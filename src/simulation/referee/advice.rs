@@ -75,8 +75,9 @@ fn play_out(copy: &mut Player<'_>, scenes: &[Scene<'_>]) {
     while copy.elapsed() < start + limits.share_of_rto(100) && !copy.is_cut_short() {
         copy.run_until(copy.elapsed() + STEP);
         let is_moving = copy.engine().ledger().active_runs().any(|run| is_move(run) && !is_stopped(run));
+        let is_cached = copy.world.records.iter().any(|record| record.cached_until > copy.world.now);
         let are_served = scenes.iter().all(|scene| copy.world.is_served(&copy.world.services[scene.index]));
-        if are_served && !is_moving && copy.elapsed() >= start + limits.noticed {
+        if are_served && !is_moving && !is_cached && copy.elapsed() >= start + limits.noticed {
             return;
         }
     }

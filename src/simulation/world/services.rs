@@ -22,7 +22,7 @@ pub(in crate::simulation) struct Record {
     pub(in crate::simulation) target: RegionName,
     /// The answer that resolvers give until `cached_until`.
     former: RegionName,
-    pub(super) cached_until: MonoTime,
+    pub(in crate::simulation) cached_until: MonoTime,
     pub(in crate::simulation) ttl: Duration,
     pub(super) epoch: Epoch,
     /// True for a switch of the daemon, which needs no router.

@@ -100,9 +100,20 @@ impl World<'_> {
         if impact.is_of_part { self.is_made(impact.changes.first()?) } else { None }
     }
 
+    /// A provider shows a fence that it has accepted, as `rds.promote_read_replica` finds by the instance's status.
+    fn promotes_during_fence(&self, impact: &StepImpact) -> bool {
+        let Some(&Change::Promote(server)) = impact.changes.first() else { return false };
+        let mut accepted = self.pending.values().flatten().flat_map(|work| &work.changes);
+        self.databases[server].provider.is_some()
+            && accepted.any(|change| matches!(change, Change::Fence(own) if *own == server))
+    }
+
     fn observe_step(&mut self, progress: &Progress) -> Observed {
         let evidence = String::new();
         match self.shows(&progress.impact) {
+            Some(true) if self.promotes_during_fence(&progress.impact) => {
+                Observed::Unknown { reason: "its fence must finish first".to_owned() }
+            }
             Some(true) => {
                 // Clients without a record follow the daemon's choice between two primaries.
                 if let Some(&Change::Promote(server)) = progress.impact.changes.first()

@@ -11,6 +11,7 @@ use crate::decide::context::Inputs;
 use crate::decide::deadline::time_to_answer;
 use crate::decide::guards::limits::restraint;
 use crate::decide::guards::target::data_loss_hold;
+use crate::decide::maintenance::blocking_window;
 use crate::decide::placement::observe::fault::unproven_benefit;
 use crate::decide::policy::effective_mode;
 use crate::journal::lookup::Group;
@@ -78,7 +79,12 @@ pub(crate) fn candidate<'a>(inputs: Inputs<'a>, now: Now, incident: &'a Incident
         || incident.recovered_at(None).is_some()
         || is_explained(incident)
         || matches!(incident.policy_decision, Some(PolicyDecision::Hold(Hold::AlreadyRun { .. })));
-    if is_handled || mode == Mode::AlertOnly || incident.declared.is_some() {
+    // An approval does not overrule a window.
+    if is_handled
+        || mode == Mode::AlertOnly
+        || incident.declared.is_some()
+        || blocking_window(inputs, scenario).is_some()
+    {
         return None;
     }
     let loss = unaccepted_loss(inputs, now, scenario, None);

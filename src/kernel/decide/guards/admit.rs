@@ -15,6 +15,7 @@ use crate::decide::placement::observe::{assess, unit_key};
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
 use crate::event::{Refusal, RefusalCode, refuse};
+use crate::journal::state::run::RunLedger;
 use crate::model::response::guard_name::GuardName;
 use crate::model::response::service_roles::Consent;
 use crate::model::sabotage::{Harm, is_caused};
@@ -208,13 +209,15 @@ fn unit_hold(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, request: Re
     let busy = others().find_map(|(service, id)| {
         // A run of the replaced move ends with it.
         let is_replaced = |run| ledger.lead_of(run).is_some_and(|lead| Some(&lead.id) == request.despite);
-        let run = ledger.active_run_of(service).filter(|run| !is_replaced(run))?;
+        let is_overruled =
+            |run: &RunLedger| request.occasion == Occasion::Command && (run.is_reprotect() || run.is_reinstatement());
+        let run = ledger.active_run_of(service).filter(|run| !is_replaced(run) && !is_overruled(run))?;
         let directions = active_directions(inputs.settings, inputs, service);
         if run.is_reinstatement() || directions.iter().any(|own| own.active_move(ledger).is_some()) {
             return Some(Hold::RunActive { run: run.id.clone() });
         }
         // The reprotect of a third region ends for a recovery.
-        let gives_way = matches!(request.occasion, Occasion::Outage | Occasion::Command)
+        let gives_way = request.occasion == Occasion::Outage
             && run.is_reprotect()
             && directions.iter().any(|own| own.scenario.name == run.scenario && own.pair.to != direction.pair.to);
         (working[id.0] && !gives_way)

@@ -14,7 +14,7 @@ use crate::decide::placement::member::{
     Writes,
 };
 use crate::decide::placement::observe::control::{other_daemon, unknown_epoch};
-use crate::decide::placement::observe::fences::fencing_move;
+use crate::decide::placement::observe::fences::{fencing_move, only_makes_read_only};
 use crate::decide::placement::observe::servers::{Observed, missing_databases};
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::serving::{Serving, serving};
@@ -108,7 +108,13 @@ pub(crate) fn alternatives(inputs: Inputs<'_>, now: Now, run: &RunLedger) -> Adv
             })
         })
     };
-    if run.is_reinstatement() || (run.counts() && !run.is_recovered() && is_outage && !is_undone && !is_finishing()) {
+    let is_awaited = run.is_reprotect()
+        && run.is_failing()
+        && open_incident(inputs, &active_directions(inputs.settings, inputs, &run.service)).is_some();
+    if run.is_reinstatement()
+        || is_awaited
+        || (run.counts() && !run.is_recovered() && is_outage && !is_undone && !is_finishing())
+    {
         advise(inputs, now, &run.service)
     } else {
         Advice::default()
@@ -180,7 +186,7 @@ pub(crate) fn conflict_report(
         },
         Conflict::UnknownEpoch if inputs.status.can_skip_epochs() => ConflictFact::UnknownEpoch { epoch },
         Conflict::UnknownEpoch => ConflictFact::UnknownEpochBeforeUpgrade { epoch },
-        Conflict::TwoWritable if member[region].data == Data::Tested => ConflictFact::TestCopy,
+        Conflict::TwoWritable if member[region].is_proven_test() => ConflictFact::TestCopy,
         Conflict::TwoWritable => {
             let with_clients = member.all().filter(|id| member[*id].traffic == Traffic::Here);
             let with_clients = with_clients.map(|id| assessment.name(id).clone()).collect();
@@ -319,11 +325,14 @@ fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<(Reg
     choices.into_iter().filter_map(offer).collect()
 }
 
-/// True if the active database has no room, or the application was down before this daemon's fence.
+/// True if the active database has no room, or if this daemon's fence does not explain all that is down there.
 fn is_active_likely_to_fail(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> bool {
-    let has_failed_before_fence = assessment.member.outage.is_some()
-        && fencing_move(inputs, now, &assessment.directions).is_some_and(|(_, run)| run.is_outage_switchover());
-    has_failed_before_fence || Observed::new(inputs, now, assessment.direction(ACTIVE)).is_source_full()
+    let observed = Observed::new(inputs, now, assessment.direction(ACTIVE));
+    observed.is_source_full()
+        || fencing_move(inputs, now, &assessment.directions).is_some_and(|(_, run)| {
+            (assessment.member.outage.is_some() && run.is_outage_switchover())
+                || (observed.source() == Database::Down && only_makes_read_only(run))
+        })
 }
 
 fn is_fuller_copy_being_overwritten(inputs: Inputs<'_>, assessment: &Assessment<'_>) -> bool {

@@ -94,7 +94,9 @@ fn with_own_journal(member: &Member, ruling: &Ruling) -> Duties {
             Action::EndRun(Ending::UnitMoves)
         }
         (Some(current), _) => support_move(member, current),
-        (None, Course::Move(_) | Course::Join(_)) if matches!(member.run, Some(Run::Rejoin { .. })) => {
+        (None, Course::Move(_) | Course::Join(_))
+            if matches!(member.run, Some(Run::Rejoin { .. } | Run::Reinstate { .. })) =>
+        {
             Action::EndRun(Ending::UnitMoves)
         }
         (None, Course::Move(region) | Course::Join(region)) => Action::TakePart(region),
@@ -345,11 +347,19 @@ fn conflict(member: &Member, id: RegionId, action: Action) -> Option<Conflict> {
         _ => {}
     }
     if let Some(current) = member.current_move() {
-        let is_stuck = current.to == id && own_choice(member, id).obstacle == Some(Obstacle::Router);
+        let stay = own_choice(member, ACTIVE);
+        let is_stuck = current.to == id
+            && match own_choice(member, id).obstacle {
+                Some(Obstacle::Stuck) => {
+                    region.fitness == Fitness::ApplicationFails
+                        && stay.obstacle.is_none()
+                        && current.stage < MoveStage::Routed
+                }
+                obstacle => obstacle == Some(Obstacle::Router),
+            };
         let needs_operator = action == Action::Wait && current.pace != Pace::Advancing;
         let is_cut_off =
             active.database == Database::Fenced || (current.has_stopped_workloads && active.database.can_serve());
-        let stay = own_choice(member, ACTIVE);
         let has_only_costly_way_back = (current.to, current.pace, region.database)
             == (id, Pace::TargetLost, Database::Down)
             && stay.is_offered()
@@ -409,7 +419,7 @@ fn unrepaired(member: &Member) -> Option<(Conflict, RegionId)> {
 pub(crate) fn breaks_silence(member: &Member, (conflict, region): (Conflict, RegionId)) -> bool {
     match conflict {
         Conflict::TwoWritable if member[ACTIVE].database.takes_writes() => {
-            member[region].is_in_use && member[region].data != Data::Tested
+            member[region].is_in_use && !member[region].is_proven_test()
         }
         _ => {
             member[ACTIVE].database == Database::Fenced

@@ -108,7 +108,7 @@ pub(crate) enum Data {
     /// The service's, with a part that the active region has lost.
     Fuller,
     Service,
-    /// The service's, with writes that are probably a test's. They are named, but hold no choice back.
+    /// The service's, with writes that are probably a test's. It is the last choice.
     Tested,
     Empty,
     /// Its identity is not that of the service.
@@ -347,6 +347,12 @@ impl Region {
         }
     }
 
+    /// True for a copy under test whose names confirm that no client is sent there. Without names, only a person gives
+    /// up its writes.
+    pub(crate) fn is_proven_test(self) -> bool {
+        self.data == Data::Tested && self.traffic != Traffic::Unobserved
+    }
+
     /// Returns a fit region that has all the data and no other role.
     pub(crate) fn new(database: Database, traffic: Traffic) -> Self {
         Self {
@@ -417,7 +423,7 @@ impl Member {
     /// Returns the clients' writes that `holder` has and `other` lacks.
     pub(crate) fn writes_only_in(&self, holder: RegionId, other: RegionId) -> Writes {
         match holder {
-            _ if holder == other || self[holder].data == Data::Tested => Writes::None,
+            _ if holder == other || self[holder].is_proven_test() => Writes::None,
             ACTIVE => self[other].lacks,
             // What the active region never had, it cannot have passed on.
             _ => self[holder].extra,

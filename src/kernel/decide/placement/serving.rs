@@ -50,6 +50,9 @@ pub(super) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
             Serving::Probably(rival)
         }
         Some(_) => Serving::Probably(ACTIVE),
+        None if member.others().any(|id| member[id].data == Data::Tested && !member[id].is_proven_test()) => {
+            Serving::Probably(ACTIVE)
+        }
         None => Serving::From(ACTIVE),
     }
 }

@@ -79,6 +79,23 @@ impl<'a> Direction<'a> {
         (*to == self.pair.to && (lead.ended.is_none() || is_last_move)).then_some(lead)
     }
 
+    /// Returns the run with which an operator takes the service's unit back from `to`, if the service has yet to start
+    /// its own.
+    pub(crate) fn awaited_return<'i>(self, inputs: Inputs<'i>) -> Option<&'i RunLedger> {
+        let ledger = inputs.ledger;
+        let shared = ledger.roles.get(self.service())?.shared_move.as_ref().filter(|shared| shared.run.is_none())?;
+        let lead = ledger.runs.get(&shared.lead).filter(|lead| lead.is_reinstatement() && lead.abort.is_none())?;
+        let back = inputs.decider.scenario(&lead.scenario)?.regions.as_ref()?;
+        ((&back.from, &back.to) == (&self.pair.to, &self.pair.from)).then_some(lead)
+    }
+
+    /// True if a move to `to` was given up in the present outage. `directions` are the service's active directions.
+    pub(crate) fn was_tried(self, inputs: Inputs<'_>, directions: &[Direction<'_>]) -> bool {
+        open_incident(inputs, directions).is_some_and(|(_, incident)| {
+            inputs.ledger.runs_of(&incident.id).any(|run| run.is_superseded() && run.scenario == self.scenario.name)
+        })
+    }
+
     /// True if it is for this service to fence and rejoin the database in `to`, and not for one before it in its unit.
     pub(crate) fn is_keeper(self, inputs: Inputs<'_>) -> bool {
         let units = inputs.decider.units();

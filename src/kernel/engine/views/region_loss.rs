@@ -76,7 +76,9 @@ impl<'a> RegionLoss<'a> {
             let present = assess(inputs.settings, inputs, now, direction.service())?;
             return unprotected(Reason::RoleConflict, &conflict_report(inputs, now, &present, conflict));
         }
-        if !matches!(duties.action, Action::FailOver(_)) || duties.upkeep.contains(&(region, Upkeep::Fence)) {
+        let is_apart = assessment.unit.ids.len() < inputs.decider.units().group_of(direction.service()).len();
+        if is_apart || !matches!(duties.action, Action::FailOver(_)) || duties.upkeep.contains(&(region, Upkeep::Fence))
+        {
             return unprotected(
                 Reason::RoleConflict,
                 &ProtectionGap::RolesChanging { from: &direction.pair.from, to: &direction.pair.to },

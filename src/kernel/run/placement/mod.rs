@@ -9,3 +9,4 @@ pub(crate) mod schedule;
 pub(crate) mod supervise;
 pub(crate) mod switchover;
 pub(crate) mod take_part;
+pub(crate) mod unit_return;

@@ -13,7 +13,8 @@ use crate::decide::regions::stored::{Direction, last_run_end, store_roles, wake_
 use crate::journal::state::run::RunLedger;
 use crate::model::AdjustmentKind::{Start, Stop};
 use crate::model::{
-    Arguments, EffectKind, Now, Plan, PlanName, Purpose, RunId, RunKind, ScenarioSettings, ServiceRoles, Work,
+    Arguments, EffectKind, Now, Plan, PlanName, Purpose, RegionName, RunId, RunKind, ScenarioSettings, ServiceRoles,
+    Work,
 };
 use crate::plan::application::scales_beside_promotion;
 use crate::plan::edit::remove_steps;
@@ -35,6 +36,8 @@ pub(crate) struct Reinstatement {
     /// The active region's condition and objectives, under the name of the scenario that leads there.
     scenario: ScenarioSettings,
     pub(crate) plan: Plan,
+    /// The region from which it takes the service back.
+    pub(crate) leaves: RegionName,
     /// True if its fence stops a region that has the clients.
     cuts_off_clients: bool,
 }
@@ -67,7 +70,7 @@ impl Reinstatement {
             ScenarioSettings { name: back.name.clone(), replication: Vec::new(), ..direction.scenario.clone() };
         let cuts_off_clients =
             observed.target().takes_writes() && observed.traffic(&direction.pair.to) == Traffic::Here;
-        Some(Self { scenario, plan, cuts_off_clients })
+        Some(Self { scenario, plan, leaves: direction.pair.to.clone(), cuts_off_clients })
     }
 
     /// Returns the run with only the steps of one kind: those that make the databases in the direction's `from`
@@ -99,7 +102,7 @@ impl Reinstatement {
         admitted: Admitted,
         purpose: Purpose,
     ) -> Option<RunId> {
-        let Self { scenario, mut plan, cuts_off_clients } = self;
+        let Self { scenario, mut plan, cuts_off_clients, .. } = self;
         if cuts_off_clients {
             let checks = checks_of(cx, &plan);
             insert_router_checks(&mut plan, checks);
@@ -109,18 +112,31 @@ impl Reinstatement {
     }
 }
 
-/// True if a move may have stopped workloads in the direction's `from`, and nothing has started them since.
-fn has_stopped_workloads(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {
+/// Returns the move in this direction that is under way, or that was just ended for the return of the service's unit.
+fn begun_move<'i>(inputs: Inputs<'i>, direction: Direction<'_>) -> Option<&'i RunLedger> {
+    direction.active_move(inputs.ledger).or_else(|| {
+        direction.awaited_return(inputs)?;
+        let last = inputs.ledger.runs.newest(None).find(|run| run.service == *direction.service())?;
+        let last = inputs.ledger.runs.get(&last.id)?;
+        (last.scenario == direction.scenario.name && last.is_superseded() && !last.is_reprotect()).then_some(last)
+    })
+}
+
+/// True if a move may have stopped workloads in the direction's `from` or started them in its place, and nothing has
+/// started them there since.
+pub(crate) fn has_stopped_workloads(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {
     let (ledger, region) = (inputs.ledger, &direction.pair.from);
     let mut pending = ledger.resizes.get(direction.service()).into_iter().flatten();
     pending.any(|resize| resize.sizing == Start.in_region(region))
-        || direction.active_move(ledger).is_some_and(|run| run.may_have_resized(&Stop.in_region(region)))
+        || begun_move(inputs, direction).is_some_and(|run| {
+            run.may_have_resized(&Stop.in_region(region)) || run.may_have_resized(&Start.in_region(&direction.pair.to))
+        })
 }
 
 /// True if a move in this direction was begun, and has left the traffic as it was. The way back then needs no router.
 fn has_left_traffic(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
     let fencing = || fencing_move(inputs, now, &[direction]).map(|(_, run)| run);
-    let Some(run) = direction.active_move(inputs.ledger).or_else(fencing) else { return false };
+    let Some(run) = begun_move(inputs, direction).or_else(fencing) else { return false };
     let (observed, mut routes) = (Observed::new(inputs, now, direction), run.steps_with(EffectKind::Route));
     match (observed.traffic(&direction.pair.from), observed.traffic(&direction.pair.to)) {
         (Traffic::Here, Traffic::Elsewhere) => !run.has_routed() && !routes.any(|step| run.is_done(step)),

@@ -30,6 +30,7 @@ use crate::run::placement::reinstate::{lift_fence, restore_traffic};
 use crate::run::placement::reprotect::{fence_old_side, restore_standby};
 use crate::run::placement::switchover::start_requested;
 use crate::run::placement::take_part::{enlist_by_identity, take_part};
+use crate::run::placement::unit_return::take_part_in_return;
 use crate::wording::ServiceFact;
 
 /// The interval at which the probe results that follow a run are read. An unchanged result causes no evaluation.
@@ -52,6 +53,7 @@ pub(crate) fn supervise(cx: &mut RunContext<'_>, now: Now, direction: Direction<
     let (service, directions) = (direction.service(), active_directions(cx.settings, cx.inputs(), direction.service()));
     let mut is_in_order = true;
     if directions.first().is_some_and(|first| first.index == direction.index) {
+        directions.iter().for_each(|direction| take_part_in_return(cx, now, *direction));
         track_evidence(&mut cx.decide_context(), now, &directions);
         if let Some(assessment) = assess_if_needed(cx.settings, cx.inputs(), now, &directions) {
             let duties = assessment.duties();

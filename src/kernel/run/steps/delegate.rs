@@ -128,7 +128,7 @@ pub(crate) fn abort_together(cx: &mut RunContext<'_>, now: Now, id: &RunId) -> b
     let is_taken_back = !run.is_recovered()
         && cx.journal.ledger().active_run_of(&lead.service).is_some_and(RunLedger::is_reinstatement);
     let (aborted, affected) = match (&lead.abort, &run.abort) {
-        (Some(_), None) if !run.has_routed() || is_taken_back => (lead, run),
+        (Some(_), None) if !run.has_routed() || is_taken_back || run.is_reinstatement() => (lead, run),
         (None, Some(_)) if is_reversible => (run, lead),
         _ => return false,
     };
@@ -143,7 +143,7 @@ pub(crate) fn abort_together(cx: &mut RunContext<'_>, now: Now, id: &RunId) -> b
     } else {
         AbortCause::SharedMoveAborted { reason }
     };
-    let is_urgent = aborted.is_superseded() && aborted.is_abandoned();
+    let is_urgent = affected.is_reinstatement() || (aborted.is_superseded() && aborted.is_abandoned());
     let run = affected.id.clone();
     if !affected.past_no_return() && !is_urgent && (affected.has_changes() || aborted.counts()) {
         cx.commit(now, JournalEntry::RunAborting { run, cause, compensate: true })

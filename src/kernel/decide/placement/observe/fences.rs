@@ -55,10 +55,14 @@ pub(crate) fn is_source_cut_off(inputs: Inputs<'_>, now: Now, directions: &[Dire
 /// True if a database in the direction's `from` has been out of reach for longer than the run's fences explain.
 pub(super) fn has_source_died(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, run: &RunLedger) -> bool {
     let mut sources = Observed::new(inputs, now, direction).sources();
-    let mut fences = run.steps_with(EffectKind::Fence).filter_map(|step| run.plan.steps[step].work.action()).peekable();
     sources.any(|source| source.is_out_of_reach() && now.mono.since(source.since()) >= RESUME_TIMEOUT)
-        && fences.peek().is_some()
-        && fences.all(|fence| READ_ONLY_FENCES.contains(&fence.kind.as_str()))
+        && only_makes_read_only(run)
+}
+
+/// True if the run has fences, and none of them hides its server from the probes.
+pub(crate) fn only_makes_read_only(run: &RunLedger) -> bool {
+    let mut fences = run.steps_with(EffectKind::Fence).filter_map(|step| run.plan.steps[step].work.action()).peekable();
+    fences.peek().is_some() && fences.all(|fence| READ_ONLY_FENCES.contains(&fence.kind.as_str()))
 }
 
 /// Like [`is_source_cut_off`], for a former primary in the direction's `to`.

@@ -15,6 +15,7 @@ use crate::decide::placement::member::{
 use crate::decide::placement::observe::control::control;
 use crate::decide::placement::observe::fault::{is_application_failure, outage_start};
 use crate::decide::placement::observe::fences::{fence_owner, is_source_cut_off};
+use crate::decide::placement::observe::identity::is_fuller_copy;
 use crate::decide::placement::observe::parts;
 use crate::decide::placement::observe::region::observe_region;
 use crate::decide::placement::observe::run::{move_phase, observe_run, router};
@@ -104,6 +105,8 @@ fn outage(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>]) -> Option<
 /// What orders the regions whose losses are of one class. The smaller one ranks first.
 #[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Effort {
+    /// The end of its log, if the active region has gone backwards and is no measure.
+    kept: Reverse<u64>,
     lost_bytes: u64,
     /// The log that it has received since the primary was last seen, which no prediction covers.
     unseen: Reverse<u64>,
@@ -132,7 +135,9 @@ fn effort(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Effort {
     let plan = scenario.plan.as_ref().and_then(|plan| inputs.settings.plan(plan));
     let regions = placement(inputs.settings, direction.service()).map(|placement| &placement.regions);
     let unseen = scenario.replication.iter().filter_map(|pair| unseen::received(inputs.monitor, pair, now.mono));
+    let copies = Observed::new(inputs, now, direction).targets().filter(|_| is_fuller_copy(inputs, direction));
     Effort {
+        kept: Reverse(copies.filter_map(|copy| Some(copy.received.as_ref()?.proven())).fold(0, u64::saturating_add)),
         lost_bytes: inputs.monitor.predicted_writes(scenario, now.mono).bytes.unwrap_or_default(),
         unseen: Reverse(unseen.fold(0, u64::saturating_add)),
         plan_time: plan.map(|plan| plan_duration(inputs.ledger, plan)).unwrap_or_default(),

@@ -10,7 +10,7 @@ use crate::decide::placement::observe::parts::has_standby_application_failed;
 use crate::decide::placement::observe::servers::{Observed, missing_databases};
 use crate::decide::placement::observe::standing::standing;
 use crate::decide::placement::observe::writes::{Measurement, measure};
-use crate::decide::regions::stored::{Direction, open_incident};
+use crate::decide::regions::stored::Direction;
 use crate::detect::detector::Detector;
 use crate::journal::state::run::RunLedger;
 use crate::model::{Health, Now};
@@ -33,8 +33,6 @@ pub(super) fn observe_region(
         _ if observed.target_replicates() => Replication::FromActive,
         _ => Replication::None,
     };
-    let incident = open_incident(inputs, directions).map(|(_, incident)| incident);
-    let mut runs = incident.into_iter().flat_map(|incident| inputs.ledger.runs_of(&incident.id));
     let application = match observed.names().application(&direction.pair.to) {
         Health::Up => Application::Up,
         Health::Down => Application::Down,
@@ -47,7 +45,7 @@ pub(super) fn observe_region(
         application,
         fitness: fitness(inputs, now, direction, application),
         awaits_rejoin: direction.pending(inputs.ledger).is_some(),
-        was_tried: runs.any(|run| run.is_superseded() && run.scenario == direction.scenario.name),
+        was_tried: direction.was_tried(inputs, directions),
         ..Region::new(database, traffic)
     };
     region.standing = standing(inputs, observed, direction, &region);

@@ -45,7 +45,7 @@ pub(super) fn observe_run(inputs: Inputs<'_>, now: Now, directions: &[Direction<
         }
     }
     let watch = Watch { inputs, now, direction: *first, run };
-    Some(if run.abort.is_some() || inputs.ledger.lead_of(run).is_some() {
+    Some(if run.abort.is_some() || (inputs.ledger.lead_of(run).is_some() && !run.is_reinstatement()) {
         Run::Other
     } else if run.has_moved_roles {
         Run::AfterMove

@@ -6,7 +6,7 @@ use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::placement::member::{Database, Traffic};
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::writes::STEADY_WRITES;
-use crate::decide::regions::stored::Direction;
+use crate::decide::regions::stored::{Direction, active_directions};
 use crate::detect::detector::Detector;
 use crate::model::{Now, Role, Truth};
 
@@ -49,16 +49,29 @@ pub(crate) fn track_test_copy(cx: &mut DecideContext<'_>, now: Now, direction: D
         });
         let is_healthy = observed.source() == Database::Writable
             && inputs.monitor.outage(&direction.scenario.when, now.mono).truth == Truth::False;
+        // Without a name, a demotion is how people send the clients there.
+        let has_stepped_down = observed.traffic(region) == Traffic::Unobserved
+            && matches!(observed.source(), Database::Standby | Database::Fenced)
+            && inputs.ledger.active_run_of(direction.service()).is_none();
+        let has_further_primary =
+            active_directions(inputs.settings, inputs, direction.service()).into_iter().any(|other| {
+                !other.is_test_copy(inputs.ledger) && Observed::new(inputs, now, other).target() == Database::Writable
+            });
+        let has_clients = (has_stepped_down || (has_writers_alone && is_healthy)) && !has_further_primary;
         let is_over =
             observed.target() == Database::Standby || is_stale || direction.active_move(inputs.ledger).is_some();
-        if is_over || observed.traffic(region) == Traffic::Here || (has_writers_alone && is_healthy) {
+        if is_over || observed.traffic(region) == Traffic::Here || has_clients {
             direction.update_roles(cx, now, |roles| roles.test_copies.retain(|other| other != region));
         }
     } else if observed.target() == Database::Writable
         && !is_stale
         && observed.source() == Database::Writable
         && direction.active_run(inputs.ledger).is_none()
-        && (observed.traffic(&direction.pair.from), observed.traffic(region)) == (Traffic::Here, Traffic::Elsewhere)
+        && matches!(
+            (observed.traffic(&direction.pair.from), observed.traffic(region)),
+            (Traffic::Here, Traffic::Elsewhere) | (Traffic::Unobserved, Traffic::Unobserved)
+        )
+        && !observed.targets().any(Detector::is_promoted_for_good)
         && !has_source_failed_since_promotion(inputs, now, direction)
         && is_source_in_use(inputs, now, direction)
     {

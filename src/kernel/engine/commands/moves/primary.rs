@@ -18,15 +18,17 @@ use crate::event::{Answer, OperatorCommand, Refusal};
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::require_recorded;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{AbortCause, HumanDuration, Now, Purpose, RegionName, RunId};
-use crate::model::{Arguments, EffectKind, ProbeName, ServiceName, Settings};
+use crate::model::{
+    AbortCause, Arguments, EffectKind, HumanDuration, Now, ProbeName, Purpose, RegionName, RunId, ServiceName, Settings,
+};
 use crate::plan::router_check::is_router_check;
 use crate::run::context::RunContext;
 use crate::run::drive::drive;
 use crate::run::placement::ending::dismiss;
 use crate::run::placement::reinstate::Reinstatement;
 use crate::run::placement::take_part::join_unit;
-use crate::run::start::bind_plan;
+use crate::run::placement::unit_return::departing_members;
+use crate::run::start::{bind_plan, enlist_services};
 use crate::wording::commands::{DaemonRefusal, MoveAnswer, MoveRefusal};
 use crate::wording::views::RecordText;
 
@@ -62,6 +64,8 @@ pub(crate) fn reinstate(
     require_accepted_loss(inputs, now, &assessment, ACTIVE, allowed_loss)?;
     let run = choose_run(inputs, now, &assessment)
         .ok_or_else(|| Refusal::new(MoveRefusal::NoPromotingPlan { service, region }))?;
+    let left = assessment.directions.iter().filter(|direction| direction.pair.to == run.leaves);
+    let members: Vec<_> = left.flat_map(|left| departing_members(cx.settings, inputs, &assessment, *left)).collect();
     let change = plan_change(cx.decider, cx.runs, first.scenario, &run.plan);
     let by = match collect_approval(cx, now, by, &change, command)? {
         Ok(approvers) => approvers.into_names(),
@@ -69,6 +73,11 @@ pub(crate) fn reinstate(
     };
     for replaced in lead.into_iter().chain(replaced) {
         replace_run(cx, now, &replaced, &by, region)?;
+    }
+    for member in &members {
+        if let Some(own) = cx.journal.ledger().active_run_of(member.service()).map(|run| run.id.clone()) {
+            dismiss(cx, now, &own, superseded_by(&by, region));
+        }
     }
     for &direction in &assessment.directions {
         if Observed::new(cx.inputs(), now, direction).was_target_primary() {
@@ -82,6 +91,7 @@ pub(crate) fn reinstate(
     let purpose = Purpose::Reinstate { by, allow_data_loss: allowed_loss.map(HumanDuration::get) };
     let run = run.start(cx, now, admitted, purpose);
     let run = run.ok_or_else(|| Refusal::new(DaemonRefusal::JournalNotWritable))?;
+    enlist_services(cx, now, &members, &run);
     let cost = cost_of(cx.inputs(), now, &assessment, ACTIVE);
     Ok(Answer::for_run(MoveAnswer::Stays { run: &run, service, region, cost: &cost }, &run))
 }
@@ -255,11 +265,14 @@ pub(crate) fn make_way(
 
 /// Ends a run, so that the one for the chosen region can start.
 fn replace_run(cx: &mut RunContext<'_>, now: Now, run: &RunId, by: &str, chosen: &RegionName) -> Result<(), Refusal> {
-    let reason = RecordText::RegionChosen { by, region: chosen }.to_string();
-    dismiss(cx, now, run, AbortCause::Superseded { reason });
+    dismiss(cx, now, run, superseded_by(by, chosen));
     drive(cx, now);
     if cx.journal.ledger().is_active(run) {
         return Err(Refusal::new(MoveRefusal::ReplacedRunInCall { run }));
     }
     Ok(())
+}
+
+fn superseded_by(by: &str, chosen: &RegionName) -> AbortCause {
+    AbortCause::Superseded { reason: RecordText::RegionChosen { by, region: chosen }.to_string() }
 }

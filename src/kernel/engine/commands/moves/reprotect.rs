@@ -12,6 +12,7 @@ use crate::engine::commands::access::two_person_rule::{collect_approval, plan_ch
 use crate::engine::commands::moves::lookup::{require_direction_to, require_directions};
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, OperatorCommand, Refusal};
+use crate::journal::state::run::RunLedger;
 use crate::journal::writer::require_recorded;
 use crate::model::response::service_roles::{Consent, PendingReason, PendingRegion};
 use crate::model::{AbortCause, Arguments, JournalEntry, Now, Plan, Requester, RunId};
@@ -41,6 +42,14 @@ pub(crate) fn reprotect(
     let Some((&direction, others)) = chosen.split_first() else {
         return Ok(Answer::new(MoveAnswer::AllStandbys { service }));
     };
+    let is_under_way = |run: &&RunLedger| run.is_reprotect() && run.abort.is_none() && !run.is_parked();
+    if let Some(run) = direction.active_run(cx.journal.ledger()).filter(is_under_way)
+        && others.is_empty()
+        && !discard
+    {
+        let (standby, active) = (&direction.pair.to, &direction.pair.from);
+        return Ok(Answer::for_run(MoveAnswer::Reprotecting { run: &run.id, standby, active, then: &[] }, &run.id));
+    }
     let (plan, admitted) = check_reprotect(cx.inputs(), now, direction, *discard)?;
     let change = plan_change(cx.decider, cx.runs, direction.scenario, &plan);
     let by = match collect_approval(cx, now, by, &change, command)? {
@@ -88,7 +97,13 @@ fn regions_in_need<'a>(
             _ => needy.push(direction),
         }
     }
-    needy.sort_by_key(|direction| (is_away(inputs, now, *direction), direction.active_run(inputs.ledger).is_none()));
+    needy.sort_by_key(|direction| {
+        (
+            is_away(inputs, now, *direction),
+            direction.active_run(inputs.ledger).is_none(),
+            direction.was_tried(inputs, directions),
+        )
+    });
     let obstacle = if needy.is_empty() { absent } else { None };
     match obstacle {
         Some((direction, state)) => Err(Refusal::new(MoveRefusal::StandbyAbsent {
@@ -135,7 +150,8 @@ fn check_reprotect(
     let request = Request { despite: replaced.as_ref(), ..Request::new(Occasion::Reprotect, direction.scenario) };
     let admitted = admit(inputs, now, request)
         .map_err(|reason| Refusal::new(MoveRefusal::ReprotectNotAdmitted { standby, reason: &reason }))?;
-    if time_for_rejoin(inputs, now, direction).is_none() {
+    // No failover would go to a copy under test, so an outage of the application is no reason to keep it.
+    if time_for_rejoin(inputs, now, direction).is_none() && !direction.is_test_copy(inputs.ledger) {
         check_source(inputs, now, direction).map_err(unsafe_source)?;
     }
     check_overwrite(inputs, now, direction, discard).map_err(unsafe_source)?;

@@ -1,0 +1,53 @@
+//! Takes the other members of a unit back, when an operator has chosen its active region for one of them.
+
+use crate::decide::context::Inputs;
+use crate::decide::guards::admit::{Occasion, Request, admit};
+use crate::decide::placement::member::{Traffic, Writes};
+use crate::decide::placement::observe::Assessment;
+use crate::decide::regions::stored::{Direction, store_roles};
+use crate::model::response::service_roles::SharedMove;
+use crate::model::{Now, ServiceRoles, Settings};
+use crate::run::context::RunContext;
+use crate::run::placement::reinstate::{Reinstatement, has_stopped_workloads};
+
+/// Returns the same direction of the other members that have begun to leave along this one.
+pub(crate) fn departing_members<'a>(
+    settings: &'a Settings,
+    inputs: Inputs<'_>,
+    assessment: &Assessment<'_>,
+    direction: Direction<'a>,
+) -> Vec<Direction<'a>> {
+    let Some(region) = assessment.target_of(direction) else { return Vec::new() };
+    let (unit, place) = (&assessment.unit, assessment.member.places[region.0]);
+    let has_departed = |other: &Direction<'_>| {
+        let member = unit.ids.get(other.service()).map(|id| unit.situation.member(*id));
+        let Some(target) = member.and_then(|member| Some(member[member.region_at(place)?])) else { return false };
+        let has_left = other.active_move(inputs.ledger).is_some() || has_stopped_workloads(inputs, *other);
+        // The operator was shown only what the chosen service's databases lose.
+        if inputs.decider.units().covers(direction.service(), other.service()) {
+            has_left || target.traffic == Traffic::Here
+        } else {
+            has_left && target.extra == Writes::None
+        }
+    };
+    direction.moving_along(settings, inputs).into_iter().filter(has_departed).collect()
+}
+
+/// Starts the service's own part of the return from the direction's `to`, if it has been enlisted for one.
+pub(super) fn take_part_in_return(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>) {
+    let (inputs, service) = (cx.inputs(), direction.service());
+    let Some(lead) = direction.awaited_return(inputs).filter(|_| inputs.ledger.active_run_of(service).is_none()) else {
+        return;
+    };
+    let (id, purpose) = (lead.id.clone(), lead.purpose.clone());
+    let admitted = admit(inputs, now, Request::new(Occasion::Reinstate, direction.scenario)).ok();
+    let own = admitted.zip(Reinstatement::back_from(inputs, now, direction));
+    // An order that cannot be carried out now is not kept for another situation.
+    let shared_move = own.is_some().then(|| SharedMove { lead: id, run: Some(inputs.ledger.next_run(now.wall)) });
+    let roles = ServiceRoles { shared_move, ..direction.roles(inputs.ledger) };
+    if store_roles(&mut cx.decide_context(), now, service, roles)
+        && let Some((admitted, run)) = own
+    {
+        run.start(cx, now, admitted, purpose);
+    }
+}
