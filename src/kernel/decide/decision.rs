@@ -11,13 +11,13 @@ use crate::decide::guards::admit::{NotAdmitted, Occasion, Request, admit};
 use crate::decide::guards::correlate::explain_choice;
 use crate::decide::guards::evaluate::{all_guards, first_blocking_stage, startup_grace_guard};
 use crate::decide::guards::guard::GuardContext;
-use crate::decide::guards::target::{StandbyApplication, lacks_only_application, target_guards_with};
+use crate::decide::guards::target::{StandbyApplication, lacks_only_application, member_loss_hold, target_guards_with};
 use crate::decide::outlook::predict_outlook;
 use crate::decide::placement::advice::{advise, cost_of, with_other_choices};
-use crate::decide::placement::member::{ACTIVE, Database, Replication, Writes};
-use crate::decide::placement::observe::assess;
+use crate::decide::placement::member::{ACTIVE, Database, OutageStage, Replication, Writes};
 use crate::decide::placement::observe::fault::unproven_benefit;
 use crate::decide::placement::observe::servers::awaits_any_result;
+use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::policy::{effective_mode, plan_duration};
 use crate::decide::regions::source::check_overwrite;
 use crate::decide::regions::stored::Direction;
@@ -159,6 +159,14 @@ fn remedy(cx: GuardContext<'_>, id: &IncidentId, reason: &Hold) -> Option<Vec<Su
 fn lasting_remedy(cx: GuardContext<'_>, id: &IncidentId, reason: &Hold) -> Option<Suggestion> {
     let GuardContext { inputs, now, scenario, .. } = cx;
     reason.remedy(id)?;
+    // The allowance must also cover the other databases of the unit.
+    let larger = match (reason, Direction::named(inputs.settings, inputs, &scenario.name)) {
+        (Hold::LagAboveRpo { predicted, .. }, Some(direction)) => {
+            member_loss_hold(inputs, now, direction, Some(*predicted))
+        }
+        _ => None,
+    };
+    let reason = larger.as_ref().filter(|larger| larger.remedy(id).is_some()).unwrap_or(reason);
     let growing_loss = match reason {
         Hold::LagAboveRpo { predicted, .. } if is_loss_growing(inputs, now, scenario) => Some(*predicted),
         Hold::LagAboveRpo { .. } | Hold::LagUnknown { .. } | Hold::Paused { .. } => None,
@@ -205,7 +213,7 @@ fn warn_of_rpo(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, id: &
 fn suggest_rejoin(inputs: Inputs<'_>, now: Now, service: &ServiceName) -> Option<Suggestion> {
     let assessment = assess(inputs.settings, inputs, now, service)?;
     let mut regions: Vec<_> = assessment.member.others().collect();
-    regions.sort_by_key(|id| assessment.member[*id].was_tried);
+    regions.sort_by_key(|id| assessment.direction(*id).rejoin_order(inputs, &assessment.directions));
     regions.into_iter().find_map(|id| {
         let (direction, region) = (assessment.direction(id), assessment.member[id]);
         let plan = inputs.settings.plan(direction.pair.reprotect.as_ref()?)?;
@@ -280,7 +288,8 @@ pub(crate) fn announce(
             warn_of_rpo(cx, now, index, id, reason);
             let key = page_key(cx.inputs(), now, scenario, reason);
             let is_new = !cx.notifier.scenario(index).reasons.contains(key);
-            if reason.pages() && is_new && needs_operator(cx.inputs(), now, index, scenario, id, reason) {
+            let pages = || reason.pages() || is_move_possible_again(cx.inputs(), now, scenario, reason);
+            if is_new && pages() && needs_operator(cx.inputs(), now, index, scenario, id, reason) {
                 let acts = effective_mode(cx.settings, cx.journal.ledger(), scenario) != Mode::AlertOnly;
                 let guard_cx = GuardContext { inputs: cx.inputs(), now, scenario, incident: None };
                 let advice = if acts { ways_out(guard_cx, id, reason) } else { Advice::default() };
@@ -299,6 +308,21 @@ pub(crate) fn announce(
         }
     }
     None
+}
+
+/// True if an aborted move had used up the standby, the outage lasts, and a standby could take over again.
+fn is_move_possible_again(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, reason: &Hold) -> bool {
+    let Hold::AlreadyRun { run, left: false } = reason else { return false };
+    inputs.ledger.runs.get(run).is_some_and(|run| run.abort.is_some() && run.may_have_promoted())
+        && assess(inputs.settings, inputs, now, &scenario.service).is_some_and(
+            |Assessment { member, ruling, .. }| {
+                let is_ready =
+                    |id| member[id].replication == Replication::FromActive && ruling.choice(id).is_affordable();
+                member.run.is_none()
+                    && member.outage.is_some_and(|outage| outage.stage == OutageStage::Confirmed)
+                    && ruling.target.is_some_and(is_ready)
+            },
+        )
 }
 
 /// Returns the key under which a hold pages once. A page that advises to accept a loss is outdated as soon as the

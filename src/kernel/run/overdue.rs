@@ -93,7 +93,8 @@ fn check_progress(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) {
         return;
     }
     let id = run.id.clone();
-    let subject = RunFact::ReprotectStalls { step: slow_step(now, run, driver, index) }.of(&id);
+    let advice = &alternatives(cx.inputs(), now, run);
+    let subject = RunFact::ReprotectStalls { step: slow_step(now, run, driver, index), advice }.of(&id);
     driver.overdue.has_warned = true;
     cx.notify_run(now, NoticeKind::RunOverdue, Importance::Page, &id, subject);
 }

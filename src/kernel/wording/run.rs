@@ -20,7 +20,7 @@ pub(crate) enum RunFact<'a> {
     Stopped { step: &'a StepName, stop: &'a Stop<'a> },
     Continues { step: &'a StepName, reason: Resumption },
     Late { lateness: Lateness, step: Option<SlowStep<'a>>, advice: &'a Advice },
-    ReprotectStalls { step: SlowStep<'a> },
+    ReprotectStalls { step: SlowStep<'a>, advice: &'a Advice },
     Suspended { reason: DrillInterruption<'a> },
     Recovered { time: RunTime, remaining_steps: usize },
     Done { time: RunTime, moved: Option<(&'a ServiceName, &'a RegionName)>, lost: Option<&'a RegionName> },
@@ -142,8 +142,11 @@ impl RunFact<'_> {
                 };
                 format!("run {run} {state}{}{advice}", step.map(|step| step.describe(run)).unwrap_or_default())
             }
-            Self::ReprotectStalls { step } => {
-                format!("the reprotect makes no progress{}. To stop it: `failoverd abort {run}`", step.describe(run))
+            Self::ReprotectStalls { step, advice } => {
+                format!(
+                    "the reprotect makes no progress{}. To stop it: `failoverd abort {run}`{advice}",
+                    step.describe(run)
+                )
             }
             Self::Suspended { reason } => format!("run {run} is suspended: {reason}; it cleans up afterwards"),
             Self::Recovered { time, remaining_steps } => {

@@ -102,7 +102,7 @@ pub(crate) fn data_loss_hold(
 }
 
 /// The same for the databases that only other members use. What a person accepts for one, they accept for all.
-pub(super) fn member_loss_hold(
+pub(crate) fn member_loss_hold(
     inputs: Inputs<'_>,
     now: Now,
     direction: Direction<'_>,

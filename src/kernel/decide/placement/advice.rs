@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::deadline::loss_near_rpo;
-use crate::decide::guards::target::data_loss_hold;
+use crate::decide::guards::target::{data_loss_hold, member_loss_hold};
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::choices::{Choice, Obstacle};
 use crate::decide::placement::duties::Conflict;
 use crate::decide::placement::member::{
-    ACTIVE, Application, Data, Database, Fitness, Member, MoveStage, Pace, RegionId, Replication, Router, Traffic,
-    Writes,
+    ACTIVE, Application, Clients, Data, Database, Fitness, Member, MoveStage, Pace, RegionId, Replication, Router,
+    Traffic, Writes,
 };
 use crate::decide::placement::observe::control::{other_daemon, unknown_epoch};
 use crate::decide::placement::observe::fences::{fencing_move, only_makes_read_only};
@@ -186,7 +186,7 @@ pub(crate) fn conflict_report(
         },
         Conflict::UnknownEpoch if inputs.status.can_skip_epochs() => ConflictFact::UnknownEpoch { epoch },
         Conflict::UnknownEpoch => ConflictFact::UnknownEpochBeforeUpgrade { epoch },
-        Conflict::TwoWritable if member[region].is_proven_test() => ConflictFact::TestCopy,
+        Conflict::TwoWritable if member.is_proven_test(region) => ConflictFact::TestCopy,
         Conflict::TwoWritable => {
             let with_clients = member.all().filter(|id| member[*id].traffic == Traffic::Here);
             let with_clients = with_clients.map(|id| assessment.name(id).clone()).collect();
@@ -315,7 +315,14 @@ fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<(Reg
             choices.sort_by_key(|choice| choice.region == ACTIVE || !choice.is_affordable());
         }
         Serving::From(region) | Serving::Probably(region) => choices.sort_by_key(|choice| choice.region != region),
+        Serving::Nowhere if !has_fuller_copy && is_stay_likeliest(assessment) => {
+            choices.sort_by_key(|choice| choice.region != ACTIVE)
+        }
         Serving::Nowhere => {}
+    }
+    if has_fuller_copy && member.serves(ACTIVE) && stay_remedy(inputs, now, assessment).is_none() {
+        // The first command would be a move, which must bring the data back and must work.
+        choices.retain(|choice| member[choice.region].data == Data::Fuller && choice.obstacle.is_none());
     }
     choices.retain(|choice| choice.is_offered() && !is_left_to_run(choice.region));
     if let Some(target) = choices.first().and_then(|first| better_target(assessment, first.region)) {
@@ -323,6 +330,18 @@ fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<(Reg
         choices.insert(0, Choice { obstacle: None, ..assessment.ruling.choice(target) });
     }
     choices.into_iter().filter_map(offer).collect()
+}
+
+/// True if every choice gives up writes, and the active region has the names and only needs a repair. The writes
+/// elsewhere are then less likely to be the clients'.
+fn is_stay_likeliest(assessment: &Assessment<'_>) -> bool {
+    let Assessment { member, ruling, .. } = assessment;
+    member.current_move().is_none()
+        && ruling.choice(ACTIVE).obstacle.is_none()
+        && member.others().all(|id| member.clients(id) == Clients::AtActive)
+        && member.others().all(|id| member[id].extra <= Writes::WithinRpo || member[id].lacks > Writes::WithinRpo)
+        && !ruling.choices.iter().any(|choice| choice.is_affordable())
+        && (member[ACTIVE].database == Database::Writable || member.is_fenced_by_daemon())
 }
 
 /// True if the active database has no room, or if this daemon's fence does not explain all that is down there.
@@ -406,7 +425,10 @@ fn allowance(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, region: 
     if region == ACTIVE {
         return None;
     }
-    if assessment.ruling.choice(region).loss_of_others > Writes::WithinRpo {
+    // What was accepted for a move there does not count for the one that replaces it.
+    let is_replacing =
+        member.current_move().is_some() && member_loss_hold(inputs, now, assessment.direction(region), None).is_some();
+    if is_replacing || assessment.ruling.choice(region).loss_of_others > Writes::WithinRpo {
         return Some(open_ended(assessment.loss(region)));
     }
     let (scenario, takes_writes) =

@@ -419,7 +419,7 @@ fn unrepaired(member: &Member) -> Option<(Conflict, RegionId)> {
 pub(crate) fn breaks_silence(member: &Member, (conflict, region): (Conflict, RegionId)) -> bool {
     match conflict {
         Conflict::TwoWritable if member[ACTIVE].database.takes_writes() => {
-            member[region].is_in_use && !member[region].is_proven_test()
+            member[region].is_in_use && !member.is_proven_test(region)
         }
         _ => {
             member[ACTIVE].database == Database::Fenced

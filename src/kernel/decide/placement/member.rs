@@ -67,7 +67,8 @@ pub(crate) struct Region {
     pub(crate) standing: Standing,
     /// True if the journal says that it has yet to become a standby.
     pub(crate) awaits_rejoin: bool,
-    /// True if a move there was given up during this outage.
+    /// True if a move there was given up during this outage, or if the last move left an application there that
+    /// is not seen to work.
     pub(crate) was_tried: bool,
     /// Its place when the regions are sorted by their exact loss, and then by the duration of their plans.
     pub(crate) rank: usize,
@@ -347,12 +348,6 @@ impl Region {
         }
     }
 
-    /// True for a copy under test whose names confirm that no client is sent there. Without names, only a person gives
-    /// up its writes.
-    pub(crate) fn is_proven_test(self) -> bool {
-        self.data == Data::Tested && self.traffic != Traffic::Unobserved
-    }
-
     /// Returns a fit region that has all the data and no other role.
     pub(crate) fn new(database: Database, traffic: Traffic) -> Self {
         Self {
@@ -420,10 +415,21 @@ impl Member {
         }
     }
 
+    /// True for a copy under test if its names confirm that no client is sent there. Otherwise only a person gives up
+    /// its writes.
+    pub(crate) fn is_proven_test(&self, id: RegionId) -> bool {
+        self[id].data == Data::Tested
+            && match self[id].traffic {
+                Traffic::Unobserved => false,
+                Traffic::Unknown => self.router != Router::Fails,
+                Traffic::Here | Traffic::Elsewhere => true,
+            }
+    }
+
     /// Returns the clients' writes that `holder` has and `other` lacks.
     pub(crate) fn writes_only_in(&self, holder: RegionId, other: RegionId) -> Writes {
         match holder {
-            _ if holder == other || self[holder].is_proven_test() => Writes::None,
+            _ if holder == other || self.is_proven_test(holder) => Writes::None,
             ACTIVE => self[other].lacks,
             // What the active region never had, it cannot have passed on.
             _ => self[holder].extra,

@@ -1,7 +1,7 @@
 //! Finds the region whose databases the clients write to. Advice that keeps them comes before any cheaper one.
 
 use crate::decide::context::Inputs;
-use crate::decide::placement::member::{ACTIVE, Data, Database, RegionId, Standing, Traffic, Writes};
+use crate::decide::placement::member::{ACTIVE, Clients, Data, Database, RegionId, Standing, Traffic, Writes};
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::identity::{LostData, lost_data};
 use crate::decide::placement::observe::writers::{has_source_failed_since_promotion, is_source_in_use};
@@ -22,7 +22,10 @@ pub(super) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
     let rivals: Vec<RegionId> = member.others().filter(is_primary).collect();
     let is_active_in_use =
         |beside: RegionId| is_primary(&ACTIVE) && is_source_in_use(inputs, now, assessment.direction(beside));
-    let with_clients = rivals.iter().copied().filter(|id| member.serves(*id));
+    let with_clients = rivals
+        .iter()
+        .copied()
+        .filter(|id| member.serves(*id) || (member.clients(*id) == Clients::AtOther && member[*id].is_in_use));
     if let Some(rival) = with_clients.min_by_key(|id| (!member[*id].is_in_use, member[*id].rank)) {
         let is_contested =
             member[ACTIVE].traffic != Traffic::Elsewhere && member.outage.is_none() && is_active_in_use(rival);
@@ -39,18 +42,24 @@ pub(super) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
             LostData::OfMainDatabase if assessment.ruling.choice(fuller).loss_of_others > Writes::WithinRpo => {
                 Serving::Probably(ACTIVE)
             }
+            // The choice that comes first would overwrite that copy.
+            LostData::OfMainDatabase if assessment.ruling.choices[0].region == ACTIVE => Serving::Probably(ACTIVE),
             LostData::OfMainDatabase => Serving::Nowhere,
         };
     }
     // People may have moved only the database, and pointed the application to it.
-    let has_writers_alone =
-        |id: &RegionId| member[*id].standing == Standing::Current && member[*id].is_in_use && !is_active_in_use(*id);
+    let has_writers_alone = |id: &RegionId| {
+        let rival = member[*id];
+        let has_all_writes =
+            rival.extra > Writes::WithinRpo && rival.lacks == Writes::None && rival.traffic == Traffic::Unobserved;
+        rival.standing == Standing::Current && (rival.is_in_use || has_all_writes) && !is_active_in_use(*id)
+    };
     match rivals.into_iter().find(has_writers_alone) {
         Some(rival) if has_source_failed_since_promotion(inputs, now, assessment.direction(rival)) => {
             Serving::Probably(rival)
         }
         Some(_) => Serving::Probably(ACTIVE),
-        None if member.others().any(|id| member[id].data == Data::Tested && !member[id].is_proven_test()) => {
+        None if member.others().any(|id| member[id].data == Data::Tested && !member.is_proven_test(id)) => {
             Serving::Probably(ACTIVE)
         }
         None => Serving::From(ACTIVE),

@@ -96,6 +96,13 @@ impl<'a> Direction<'a> {
         })
     }
 
+    /// Orders the regions that an operator has rejoin. One that only has to follow is a standby sooner than a former
+    /// primary.
+    pub(crate) fn rejoin_order(self, inputs: Inputs<'_>, directions: &[Direction<'_>]) -> (bool, bool) {
+        let only_follows = self.pending(inputs.ledger).is_some_and(|pending| !pending.is_stale);
+        (self.was_tried(inputs, directions), !only_follows)
+    }
+
     /// True if it is for this service to fence and rejoin the database in `to`, and not for one before it in its unit.
     pub(crate) fn is_keeper(self, inputs: Inputs<'_>) -> bool {
         let units = inputs.decider.units();

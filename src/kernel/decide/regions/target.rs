@@ -83,7 +83,17 @@ pub(crate) fn aim_failover(cx: &mut DecideContext<'_>, now: Now, assessment: &As
         (choice.obstacle.is_some(), failover_objection(member, choice).is_some(), !choice.is_affordable())
     };
     if is_undecided || hindrance(best) < hindrance(current) {
+        // The page about the hold has named a region that is gone.
+        let outdated = match &incident.policy_decision {
+            Some(PolicyDecision::Hold(reason)) if !member[current].database.answers() && !is_undecided => {
+                Some(reason.name())
+            }
+            _ => None,
+        };
         take_over_incident(cx, now, assessment.direction(best));
+        if let Some(reason) = outdated {
+            cx.notifier.scenario_mut(assessment.direction(best).index).reasons.remove(reason);
+        }
     }
 }
 

@@ -7,9 +7,10 @@
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
-use crate::decide::regions::stored::active_directions;
+use crate::decide::regions::stored::{Direction, active_directions};
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::lineage::check_lineage;
+use crate::model::response::service_roles::PendingReason;
 use crate::model::{CauseKind, Hold, Now, ReplicationPair, ScenarioSettings};
 
 /// Maximum age of a message that shows the primary to be alive. An idle primary may send only every 30 s (PostgreSQL:
@@ -22,13 +23,20 @@ pub(crate) fn replica_veto(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSett
     if !scenario.replica_veto {
         return None;
     }
+    let is_orphan = Direction::named(inputs.settings, inputs, &scenario.name)
+        .and_then(|direction| direction.pending(inputs.ledger))
+        .is_some_and(|pending| pending.reason == PendingReason::Orphaned);
+    // An orphan with another log hears from its former primary.
+    let follows = |pair| !is_orphan || position(inputs.monitor, pair).is_some();
     let required_down = scenario.when.down_probes();
     let mut pairs = scenario
         .replication
         .iter()
         .filter(|pair| pair.primary.as_ref().is_some_and(|primary| required_down.contains(primary)));
     pairs.find_map(|pair| {
-        pair_veto(inputs.monitor, now, pair).or_else(|| other_region_veto(inputs, now, scenario, pair))
+        pair_veto(inputs.monitor, now, pair)
+            .filter(|_| follows(pair))
+            .or_else(|| other_region_veto(inputs, now, scenario, pair))
     })
 }
 

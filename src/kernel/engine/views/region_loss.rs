@@ -11,7 +11,9 @@ use crate::decide::guards::choice::objection_hold;
 use crate::decide::placement::advice::conflict_report;
 use crate::decide::placement::decided::{DecidedUnit, UnitKey};
 use crate::decide::placement::duties::{Action, Upkeep};
-use crate::decide::placement::member::{ACTIVE, Answer, Database, Fitness, Member, Outage, OutageStage, Router, Run};
+use crate::decide::placement::member::{
+    ACTIVE, Answer, Clients, Database, Fitness, Member, Outage, OutageStage, Router, Run,
+};
 use crate::decide::placement::observe::{Assessment, assess, unit_key};
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::detect::detector::Detector;
@@ -77,7 +79,11 @@ impl<'a> RegionLoss<'a> {
             return unprotected(Reason::RoleConflict, &conflict_report(inputs, now, &present, conflict));
         }
         let is_apart = assessment.unit.ids.len() < inputs.decider.units().group_of(direction.service()).len();
-        if is_apart || !matches!(duties.action, Action::FailOver(_)) || duties.upkeep.contains(&(region, Upkeep::Fence))
+        let is_astray = after_loss.others().any(|other| after_loss.clients(other) == Clients::AtOther);
+        if is_apart
+            || is_astray
+            || !matches!(duties.action, Action::FailOver(_))
+            || duties.upkeep.contains(&(region, Upkeep::Fence))
         {
             return unprotected(
                 Reason::RoleConflict,

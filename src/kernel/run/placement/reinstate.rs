@@ -51,6 +51,8 @@ impl Reinstatement {
         let keeps_traffic = has_left_traffic(inputs, now, direction);
         // Such a region is fenced once the router shows that the clients have left it.
         let may_have_clients = !keeps_traffic && observed.traffic(&direction.pair.to) == Traffic::Unknown;
+        let cuts_off_clients =
+            observed.target().takes_writes() && observed.traffic(&direction.pair.to) == Traffic::Here;
         let (start, stop) = (Start.in_region(&direction.pair.from), Stop.in_region(&direction.pair.to));
         let was_stopped =
             has_stopped_workloads(inputs, direction) || !stopped_processes(inputs, now, &[direction]).is_empty();
@@ -59,8 +61,10 @@ impl Reinstatement {
             _ if step.terms.is_part_of(&stop) => !was_stopped || may_have_clients,
             (_, Some(EffectKind::Fence)) => observed.target() == Database::Standby || may_have_clients,
             (_, Some(EffectKind::Route)) => keeps_traffic,
-            // The health check guards only a change of the traffic.
-            (Work::VerifyProbe { .. }, _) => keeps_traffic || observed.traffic(&direction.pair.from) == Traffic::Here,
+            // The health check guards only a change of the traffic, away from a region that could go on serving.
+            (Work::VerifyProbe { .. }, _) => {
+                keeps_traffic || cuts_off_clients || observed.traffic(&direction.pair.from) == Traffic::Here
+            }
             // The active region has never shrunk.
             _ => growth.contains(&step.name) || step.terms.adjustment().is_some(),
         });
@@ -68,8 +72,6 @@ impl Reinstatement {
         plan.point_of_no_return = None;
         let scenario =
             ScenarioSettings { name: back.name.clone(), replication: Vec::new(), ..direction.scenario.clone() };
-        let cuts_off_clients =
-            observed.target().takes_writes() && observed.traffic(&direction.pair.to) == Traffic::Here;
         Some(Self { scenario, plan, leaves: direction.pair.to.clone(), cuts_off_clients })
     }
 

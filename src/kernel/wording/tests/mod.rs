@@ -172,7 +172,7 @@ fn about_runs(about: About<'_>, cause: &AbortCause) -> String {
         Continues { step, reason: Resumption::TargetAnswers },
         Late { lateness: Lateness::MayMiss { rto: MINUTES, left: MINUTES / 3 }, step: Some(slow), advice: no_advice },
         Late { lateness: Lateness::HasMissed { rto: MINUTES }, step: Some(SlowStep::Stopped(step)), advice },
-        ReprotectStalls { step: slow },
+        ReprotectStalls { step: slow, advice: no_advice },
         Suspended { reason: DrillInterruption::RunStarts { label: "cart" } },
         Recovered { time, remaining_steps: 2 },
         Done { time, moved: Some((&service, west)), lost: Some(&east) },

@@ -20,13 +20,18 @@ pub(super) fn data(inputs: Inputs<'_>, observed: Observed<'_>, direction: Direct
         matches!(reason, UnknownLoss::OtherCluster { .. })
     };
     let is_emptied = |(source, target): (&Detector, &Detector)| is_empty(target) && !is_empty(source);
+    let has_true_copy = inputs
+        .ledger
+        .roles
+        .get(direction.service())
+        .is_some_and(|roles| !roles.fuller_copies.is_subset(&roles.test_copies));
     if is_fuller_copy(inputs, direction) {
-        Data::Fuller
+        if has_true_copy && direction.is_test_copy(inputs.ledger) { Data::Tested } else { Data::Fuller }
     } else if observed.pairs().filter(|(source, target)| !same_cluster(source, target)).any(is_foreign) {
         Data::Foreign
     } else if observed.pairs().next().is_some() && observed.pairs().all(is_emptied) {
         Data::Empty
-    } else if direction.is_test_copy(inputs.ledger) && !observed.names().is_router_silent() {
+    } else if direction.is_test_copy(inputs.ledger) {
         Data::Tested
     } else {
         Data::Service

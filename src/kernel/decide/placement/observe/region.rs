@@ -8,7 +8,7 @@ use crate::decide::placement::observe::fences::is_target_cut_off;
 use crate::decide::placement::observe::identity::data;
 use crate::decide::placement::observe::parts::has_standby_application_failed;
 use crate::decide::placement::observe::servers::{Observed, missing_databases};
-use crate::decide::placement::observe::standing::standing;
+use crate::decide::placement::observe::standing::{last_move, standing};
 use crate::decide::placement::observe::writes::{Measurement, measure};
 use crate::decide::regions::stored::Direction;
 use crate::detect::detector::Detector;
@@ -45,7 +45,8 @@ pub(super) fn observe_region(
         application,
         fitness: fitness(inputs, now, direction, application),
         awaits_rejoin: direction.pending(inputs.ledger).is_some(),
-        was_tried: direction.was_tried(inputs, directions),
+        was_tried: direction.was_tried(inputs, directions)
+            || (directions.len() > 1 && application != Application::Up && was_left_for_application(inputs, direction)),
         ..Region::new(database, traffic)
     };
     region.standing = standing(inputs, observed, direction, &region);
@@ -53,6 +54,13 @@ pub(super) fn observe_region(
     (region.lacks, region.extra) = measurement.classes;
     region.is_in_use = measurement.is_in_use;
     (region, measurement)
+}
+
+/// True if the last move left the direction's `to` because an application had failed there.
+fn was_left_for_application(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {
+    let run = last_move(inputs, direction).filter(|run| run.is_outage_switchover());
+    let left = run.and_then(|run| Direction::named(inputs.settings, inputs, &run.scenario));
+    left.is_some_and(|left| left.pair.from == direction.pair.to)
 }
 
 fn fitness(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, application: Application) -> Fitness {

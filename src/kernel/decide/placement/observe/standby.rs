@@ -124,10 +124,7 @@ fn next_state(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<
         }
         _ => {}
     }
-    let has_clients = observed.target().takes_writes() && observed.traffic(&direction.pair.to) == Traffic::Here;
-    // An operator who makes the active region the primary has given those writes up.
-    let is_given_up = inputs.ledger.active_run_of(direction.service()).is_some_and(RunLedger::is_reinstatement);
-    if pending.is_stale && has_clients && !is_given_up {
+    if pending.is_stale && observed.target().takes_writes() && has_clients_again(inputs, now, direction) {
         pending.served_since.get_or_insert(now.wall);
     }
     if !is_busy && pending.fences + pending.attempts > 0 {
@@ -138,6 +135,23 @@ fn next_state(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<
         }
     }
     Some(pending)
+}
+
+/// True if a service that uses the databases in the direction's `to` has its clients sent there.
+fn has_clients_again(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    // An operator who makes the active region the primary has given those writes up.
+    let is_returning = |own: Direction<'_>| {
+        inputs.ledger.active_run_of(own.service()).is_some_and(RunLedger::is_reinstatement)
+            || own.awaited_return(inputs).is_some()
+    };
+    let has_clients = |own| Observed::new(inputs, now, own).traffic(&direction.pair.to) == Traffic::Here;
+    let has_noted_clients = |other: Direction<'_>| {
+        other.pending(inputs.ledger).is_some_and(|pending| pending.served_since.is_some())
+            && inputs.decider.units().covers(direction.service(), other.service())
+    };
+    !is_returning(direction)
+        && (has_clients(direction)
+            || direction.sharing(inputs.settings, inputs).any(|other| has_noted_clients(other) && has_clients(other)))
 }
 
 /// True if a standby has gone down or restarted as a primary. One that turns into a primary while it is up was promoted

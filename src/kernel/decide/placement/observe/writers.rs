@@ -67,14 +67,20 @@ pub(crate) fn track_test_copy(cx: &mut DecideContext<'_>, now: Now, direction: D
         && !is_stale
         && observed.source() == Database::Writable
         && direction.active_run(inputs.ledger).is_none()
-        && matches!(
-            (observed.traffic(&direction.pair.from), observed.traffic(region)),
-            (Traffic::Here, Traffic::Elsewhere) | (Traffic::Unobserved, Traffic::Unobserved)
-        )
+        && has_no_known_traffic(observed, direction)
         && !observed.targets().any(Detector::is_promoted_for_good)
         && !has_source_failed_since_promotion(inputs, now, direction)
         && is_source_in_use(inputs, now, direction)
     {
         direction.update_roles(cx, now, |roles| roles.test_copies.extend([region.clone()]));
+    }
+}
+
+/// True if the names lead to the direction's `from` alone, or if nothing will say where they lead.
+fn has_no_known_traffic(observed: Observed<'_>, direction: Direction<'_>) -> bool {
+    match (observed.traffic(&direction.pair.from), observed.traffic(&direction.pair.to)) {
+        (Traffic::Here, Traffic::Elsewhere) | (Traffic::Unobserved, Traffic::Unobserved) => true,
+        (Traffic::Unknown, Traffic::Unknown) => observed.names().is_router_silent(),
+        _ => false,
     }
 }

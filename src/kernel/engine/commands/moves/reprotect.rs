@@ -5,7 +5,7 @@ use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
 use crate::decide::placement::member::Database;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standby::{is_away, standby_fact, standby_state};
-use crate::decide::regions::source::{DISCARD_PARAMETER, check_overwrite, check_source};
+use crate::decide::regions::source::{DISCARD_PARAMETER, check_overwrite, check_source, check_source_database};
 use crate::decide::regions::stored::{Direction, store_pending};
 use crate::decide::regions::target::time_for_rejoin;
 use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change};
@@ -101,7 +101,8 @@ fn regions_in_need<'a>(
         (
             is_away(inputs, now, *direction),
             direction.active_run(inputs.ledger).is_none(),
-            direction.was_tried(inputs, directions),
+            check_source_database(inputs, now, *direction).is_err(),
+            direction.rejoin_order(inputs, directions),
         )
     });
     let obstacle = if needy.is_empty() { absent } else { None };
