@@ -113,8 +113,8 @@ mutants: ## Breaks the changed lines of the kernel and the store: does a test no
 faults: THREADS := $$((4 * $$(nproc)))
 faults: check-long-requirements ## The fault matrix on real processes (tests/faults/README.md), with all that CI leaves out (as root)
 	@tests/fleet/install.sh faults
-	@failed=0; $(NEXTEST) --test-threads $(THREADS) --run-ignored all -E "$$(tests/faults/results.py)" || failed=$$?; \
-	tests/faults/results.py target/nextest/default/junit.xml; exit $$failed
+	@names=$$(sed -nE 's/^\| [0-9].* \| `(\w+)` \|$$/\1/p' tests/faults/README.md | paste -sd '|'); \
+	$(NEXTEST) --test-threads $(THREADS) --run-ignored all -E "test(/::($$names)$$/)"
 
 lint: ## Format check, script linters and clippy
 	@cargo fmt --all --check

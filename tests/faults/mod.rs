@@ -34,15 +34,15 @@ fn test_sources() -> Vec<(PathBuf, String)> {
     sources
 }
 
-/// Returns the test name and last result of each row of the fault matrix.
-fn matrix_rows() -> Vec<(String, String)> {
+/// Returns the test name of each row of the fault matrix.
+fn matrix_rows() -> Vec<String> {
     let table = std::fs::read_to_string(tests_dir().join("faults/README.md")).unwrap();
     let is_row = |line: &&str| line.strip_prefix("| ").is_some_and(|row| row.starts_with(|c: char| c.is_ascii_digit()));
     let row = |row: &str| {
-        // Number, fault, safe behaviour, test, last result.
+        // Number, fault, safe behaviour, test.
         let cells: Vec<&str> = row.trim_matches('|').split(" | ").map(str::trim).collect();
-        let [_, _, _, test, result] = cells[..] else { panic!("a row has five cells: {row}") };
-        (test.trim_matches('`').to_owned(), result.to_owned())
+        let [_, _, _, test] = cells[..] else { panic!("a row has four cells: {row}") };
+        test.trim_matches('`').to_owned()
     };
     table.lines().filter(is_row).map(row).collect()
 }
@@ -58,8 +58,7 @@ fn declares_test(line: &str, name: &str) -> bool {
 fn each_row_of_the_matrix_has_its_test() {
     let (sources, rows) = (test_sources(), matrix_rows());
     assert!(rows.len() >= 60, "{} rows", rows.len());
-    for (name, result) in rows {
-        assert!(!result.contains("FAILED"), "{name}: {result}");
+    for name in rows {
         let mut lines = sources.iter().flat_map(|(_, text)| text.lines());
         assert!(lines.any(|line| declares_test(line, &name)), "there is no test {name}");
     }
@@ -72,7 +71,7 @@ fn ignored_tests_have_a_row_and_an_unignored_sibling() {
     for (path, text) in test_sources() {
         let lines: Vec<&str> = text.lines().collect();
         let (mut marked, mut unmarked) = (0, 0);
-        for (name, _) in &rows {
+        for name in &rows {
             match lines.iter().position(|line| declares_test(line, name)) {
                 Some(index) if lines[index - 1].trim() == IGNORE_ATTRIBUTE => marked += 1,
                 Some(_) => unmarked += 1,
