@@ -52,7 +52,8 @@ pub(crate) struct ReportedConflict {
     /// True if its page has the command that ends it in favor of an active region that has lost data.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) offers_discard: bool,
-    /// True if a name leads to the region that shows it. `reprotect` is refused then.
+    /// True if a name leads to the region that shows it. `reprotect` is refused then. For an old journal, true if a
+    /// second region takes writes and may have clients.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_traffic: bool,
     /// True if a maintenance window keeps it from paging.

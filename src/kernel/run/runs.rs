@@ -202,6 +202,13 @@ impl Runs {
             // It changes no data, and a rejoin may take hours.
             shared.retain(|SharedStep { with: (other, _), .. }| !ledger.runs[other].is_reprotect());
         }
+        if !run.purpose.is_upkeep() {
+            // The rejoin of an optional database may take hours, and the service can do without it.
+            shared.retain(|SharedStep { step, with: (other, _) }| {
+                !run.plan.steps[*step].terms.is_of_optional_part()
+                    || ledger.runs[other].resize().is_none_or(|resize| resize.change != AdjustmentKind::Rejoin)
+            });
+        }
         if matches!(run.purpose, Purpose::TwoPrimaries { .. }) {
             // A fence must not wait for a step that comes after one stopped by the two primaries.
             shared.retain(|SharedStep { with: (other, step), .. }| ledger.runs[other].is_step_ready(*step));

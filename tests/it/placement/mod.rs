@@ -169,3 +169,17 @@ async fn operator_says_which_of_two_primaries_stays() -> Result<()> {
     daemon.run(&["failover", "shop", "--to", "east", "--allow-data-loss", "1h", "--yes"]).await?;
     daemon.wait_until_protected(&regions, EAST).await
 }
+
+#[tokio::test]
+async fn choice_of_the_active_region_takes_back_the_traffic_of_all_services() -> Result<()> {
+    let (regions, mut daemon) = start_protected(&["auth", "shop"]).await?;
+    daemon.stop().await?;
+    regions.redis[WEST].call::<()>(&["REPLICAOF", "NO", "ONE"]).await?;
+    // This is the switch of auth.
+    daemon.set_switch(WEST, true)?;
+    daemon.resume()?;
+    daemon.wait_for_page("Clients go to east and west").await?;
+
+    daemon.run(&["failover", "shop@east", "--allow-data-loss", "1h", "--yes"]).await?;
+    daemon.wait_until_protected(&regions, EAST).await
+}

@@ -93,7 +93,11 @@ pub(crate) fn other_choices(inputs: Inputs<'_>, now: Now, direction: Direction<'
 
 /// Like [`advise`], for a page about a run. It is empty unless the run has left its service without a primary.
 pub(crate) fn alternatives(inputs: Inputs<'_>, now: Now, run: &RunLedger) -> Advice {
-    let is_outage = run.has_begun_move() || inputs.ledger.open_incident(&run.scenario).is_some();
+    // To go on without a target would cause an outage.
+    let is_target_down = Direction::named(inputs.settings, inputs, &run.scenario).is_some_and(|direction| {
+        run.abort.is_none() && Observed::new(inputs, now, direction).target() == Database::Down
+    });
+    let is_outage = is_target_down || run.has_begun_move() || inputs.ledger.open_incident(&run.scenario).is_some();
     // What follows a switchover that has undone itself is decided anew, and has its own pages.
     let is_undone = run.is_planned_switchover() && run.is_aborted_by_failure();
     // Nothing is quicker than a move that only waits for its record.
@@ -324,6 +328,11 @@ fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<(Reg
         // The first command would be a move, which must bring the data back and must work.
         choices.retain(|choice| member[choice.region].data == Data::Fuller && choice.obstacle.is_none());
     }
+    let is_leaving = member.current_move().is_some_and(|current| current.pace == Pace::Advancing && !current.is_ending);
+    if is_leaving && Observed::new(inputs, now, assessment.direction(ACTIVE)).is_source_full() {
+        // The move is the remedy, and any other choice would end it.
+        choices.clear();
+    }
     choices.retain(|choice| choice.is_offered() && !is_left_to_run(choice.region));
     if let Some(target) = choices.first().and_then(|first| better_target(assessment, first.region)) {
         // An order starts the move anew, as a failover.
@@ -349,7 +358,9 @@ fn is_active_likely_to_fail(inputs: Inputs<'_>, now: Now, assessment: &Assessmen
     let observed = Observed::new(inputs, now, assessment.direction(ACTIVE));
     observed.is_source_full()
         || fencing_move(inputs, now, &assessment.directions).is_some_and(|(_, run)| {
-            (assessment.member.outage.is_some() && run.is_outage_switchover())
+            let had_databases = run.is_outage_switchover()
+                || (run.incident.is_some() && run.replication.iter().all(|evidence| evidence.down_since.is_none()));
+            (assessment.member.outage.is_some() && had_databases)
                 || (observed.source() == Database::Down && only_makes_read_only(run))
         })
 }
@@ -414,7 +425,11 @@ fn allowance(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, region: 
         _ => OPEN_ALLOWANCE,
     };
     // The writes of any region but the active one are given up only on a person's word, and may still grow.
-    let is_taken = |id: RegionId| id != region && member[id].database == Database::Writable && member.has_clients(id);
+    let is_routed_to =
+        |id| member.current_move().is_some_and(|current| (current.to, current.stage) == (id, MoveStage::Routed));
+    let is_taken = |id: RegionId| {
+        id != region && member[id].database == Database::Writable && (member.has_clients(id) || is_routed_to(id))
+    };
     let elsewhere = member.others().map(|id| assessment.amount_only_in(id, region)).max().unwrap_or(Amount::None);
     if elsewhere != Amount::None
         || member.others().any(is_taken)

@@ -121,7 +121,9 @@ fn with_own_journal(member: &Member, ruling: &Ruling) -> Duties {
 /// True if the rest of the unit has moved, and this service's application does not come up there. While its run lasts,
 /// the unit cannot go on to another region that answers.
 fn keeps_unit_from_leaving(member: &Member, current: Move) -> bool {
-    member.all().any(|id| id != current.to && member[id].database.answers())
+    // The run first fences an old side that has returned, or the unit would write to two primaries.
+    member[ACTIVE].database != Database::Writable
+        && member.all().any(|id| id != current.to && member[id].database.answers())
         && matches!(current.pace, Pace::Stuck | Pace::Overdue | Pace::TargetLost)
         && member[current.to].fitness == Fitness::ApplicationFails
 }

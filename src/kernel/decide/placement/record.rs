@@ -55,7 +55,14 @@ fn find(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, duties: &Duti
     let is_clear = !matches!(serving(inputs, now, assessment), Serving::Probably(ACTIVE));
     let first_offer = if is_clear { first_offer(inputs, now, assessment) } else { None };
     let offers_discard = offers_discard(inputs, now, assessment);
-    let has_traffic = conflict.0 == Conflict::TwoWritable && assessment.member[conflict.1].traffic == Traffic::Here;
+    let member = &assessment.member;
+    let has_traffic = match conflict.0 {
+        Conflict::TwoWritable => member[conflict.1].traffic == Traffic::Here,
+        Conflict::UnknownEpoch => {
+            member.others().any(|id| member[id].database.takes_writes() && member[id].traffic != Traffic::Elsewhere)
+        }
+        _ => false,
+    };
     let conflict = ReportedConflict { conflict, first_offer, is_silenced, offers_discard, has_traffic };
     let reported = inputs.decider.state(assessment.direction(ACTIVE).index).reported_conflict;
     (!is_reported || reported != Some(conflict)).then_some(Finding::Conflict(conflict))

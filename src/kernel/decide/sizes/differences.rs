@@ -77,7 +77,22 @@ pub(crate) fn compare_after_move(
     direction: Direction<'_>,
     plan: Option<&PlanName>,
 ) {
-    let wanted = wanted::with_one_active(cx.inputs(), direction, plan);
+    let inputs = cx.inputs();
+    let mut wanted = wanted::with_one_active(inputs, direction, plan);
+    // A rejoin that a third region still awaits has another source now.
+    let directions = inputs
+        .decider
+        .directions_of(direction.service())
+        .iter()
+        .filter_map(|index| Direction::at(inputs.settings, *index));
+    for inbound in directions.filter(|other| other.pair.to == direction.pair.to && other.index != direction.index) {
+        let rejoin = Rejoin.in_region(&inbound.pair.from);
+        if inputs.ledger.resizes.get(direction.service()).into_iter().flatten().any(|known| known.sizing == rejoin) {
+            wanted.extend(
+                wanted::with_one_active(inputs, inbound, None).into_iter().filter(|part| part.sizing == rejoin),
+            );
+        }
+    }
     update(cx, now, direction.service(), |differences| compare(differences, now, wanted, |_| Seen::NotYet));
 }
 

@@ -9,22 +9,22 @@ use crate::decide::placement::observe::run::arrived_member;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standby::{MAX_ATTEMPTS, may_reprotect};
 use crate::decide::policy::{plan_duration, time_to_decide};
-use crate::decide::regions::stored::open_incident;
 use crate::decide::regions::stored::{
-    Direction, active_directions, is_standby_run, roles_after_move, store_abandoned, store_pending, store_roles,
+    Direction, active_directions, is_standby_run, open_incident, roles_after_move, store_abandoned, store_pending,
+    store_roles,
 };
 use crate::decide::sizes::differences::compare_after_move;
 use crate::event::EngineEffect;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
-use crate::model::Purpose;
 use crate::model::response::saved_copy::SavedCopy;
 use crate::model::response::service_roles::PendingRegion;
 use crate::model::{
-    AdjustmentKind, EffectKind, Importance, JournalEntry, Notice, NoticeKind, Now, RunId, RunResult, Settings, StepEnd,
-    Truth,
+    AdjustmentKind, EffectKind, Importance, JournalEntry, Notice, NoticeKind, Now, Purpose, RunId, RunResult, Settings,
+    StepEnd, Truth,
 };
 use crate::notify::context::Emitter;
+use crate::plan::longest_ttl;
 use crate::run::context::RunContext;
 use crate::wording::loss::{OwnWrites, WritesFinding, WritesReport};
 use crate::wording::{Headline, ServiceFact};
@@ -81,7 +81,15 @@ pub(crate) fn record_results(cx: &mut RunContext<'_>, now: Now, id: &RunId, resu
     if run.is_reinstatement() {
         cx.effects.extend(cx.decider.parts().probes_of(direction.service()).cloned().map(EngineEffect::ProbeNow));
         if result == RunResult::Done {
-            await_application(cx, now, direction, Duration::ZERO);
+            // An operator's choice gets the time to show, however late it is.
+            let has_database_name =
+                cx.decider.parts().of(direction.service()).names.iter().any(|name| name.is_of_database);
+            let ttl = (has_database_name && run.has_routed() && !run.is_own_reinstatement())
+                .then(|| longest_ttl(&run.plan, cx.decider.record_ttl));
+            match ttl {
+                Some(ttl) => delay_failover(cx, now, direction, ttl + direction.scenario.confirm_for.get()),
+                None => await_application(cx, now, direction, Duration::ZERO),
+            }
         }
         return;
     }
@@ -189,6 +197,15 @@ pub(crate) fn await_application(cx: &mut RunContext<'_>, now: Now, direction: Di
     };
     let wait =
         (restart + owner.scenario.confirm_for.get()).min(time_to_decide(cx.inputs(), now, owner.scenario, incident));
+    delay_failover(cx, now, direction, wait);
+}
+
+/// Delays the failover of the present outage, if there is one.
+fn delay_failover(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, wait: Duration) {
+    let directions = active_directions(cx.settings, cx.inputs(), direction.service());
+    if open_incident(cx.inputs(), &directions).is_none() {
+        return;
+    }
     for direction in directions {
         cx.decider.state_mut(direction.index).not_before = Some(now.mono + wait);
     }

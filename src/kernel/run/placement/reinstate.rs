@@ -139,6 +139,10 @@ pub(crate) fn has_stopped_workloads(inputs: Inputs<'_>, direction: Direction<'_>
 fn has_left_traffic(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
     let fencing = || fencing_move(inputs, now, &[direction]).map(|(_, run)| run);
     let Some(run) = begun_move(inputs, direction).or_else(fencing) else { return false };
+    // The lead changes a record that both have.
+    if inputs.ledger.lead_of(run).is_some_and(RunLedger::has_routed) {
+        return false;
+    }
     let (observed, mut routes) = (Observed::new(inputs, now, direction), run.steps_with(EffectKind::Route));
     match (observed.traffic(&direction.pair.from), observed.traffic(&direction.pair.to)) {
         (Traffic::Here, Traffic::Elsewhere) => !run.has_routed() && !routes.any(|step| run.is_done(step)),

@@ -13,6 +13,7 @@ use crate::decide::placement::observe::writes::{Measurement, measure};
 use crate::decide::regions::stored::Direction;
 use crate::detect::detector::Detector;
 use crate::journal::state::run::RunLedger;
+use crate::model::response::service_roles::{Consent, PendingReason};
 use crate::model::{Health, Now};
 
 /// Describes the direction's `to`. `directions` are the service's active directions.
@@ -52,7 +53,11 @@ pub(super) fn observe_region(
     region.standing = standing(inputs, observed, direction, &region);
     let measurement = measure(inputs, now, direction, &region);
     (region.lacks, region.extra) = measurement.classes;
-    region.is_in_use = measurement.is_in_use;
+    // An operator who has it rejoin has said that its writers are not the clients.
+    let is_disowned = direction
+        .pending(inputs.ledger)
+        .is_some_and(|pending| (pending.reason, pending.consent) == (PendingReason::Abandoned, Consent::Given));
+    region.is_in_use = measurement.is_in_use && !is_disowned;
     (region, measurement)
 }
 
@@ -104,7 +109,10 @@ fn could_help_without_part(inputs: Inputs<'_>, direction: Direction<'_>) -> bool
 
 /// True if a fence of the direction's `to` would take the database from a service that has stayed there.
 fn serves_other_service(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
-    if direction.pending(inputs.ledger).is_none() || !direction.is_keeper(inputs) {
+    if !direction
+        .pending(inputs.ledger)
+        .is_some_and(|pending| pending.served_since.is_some() || direction.is_keeper(inputs))
+    {
         return false;
     }
     direction.sharing(inputs.settings, inputs).any(|other| {

@@ -268,10 +268,17 @@ fn may_lack_log_of(active: &Detector, standby: &Detector) -> bool {
     if active.has(Symptom::Held) && active.facts.as_ref().and_then(|facts| facts.offset) < reached {
         return true;
     }
-    let is_streaming = |server: &Detector| server.facts.as_ref().is_some_and(|facts| facts.streaming == Some(true));
+    let is_rejoined = active.facts.as_ref().is_some_and(|facts| facts.streaming == Some(true));
     match (active.role(), &active.received, &standby.received) {
-        // Both follow a third region, whose writes are counted there.
-        (Some(Role::Replica), ..) if is_streaming(active) && is_streaming(standby) => false,
+        // It has only what the active server wrote as a primary, which people have chosen to replace.
+        (Some(Role::Replica), Some(own), Some(other))
+            if is_rejoined
+                && own.history != other.history
+                && other.history.is_some()
+                && other.history.as_deref() == active.log_history.history() =>
+        {
+            false
+        }
         (Some(Role::Replica), Some(own), Some(other)) => {
             let has_other_history = own.history.is_some() && other.history.is_some() && own.history != other.history;
             has_other_history || own.proven() < other.proven()
