@@ -14,7 +14,7 @@ use crate::decide::guards::guard::GuardContext;
 use crate::decide::guards::target::{StandbyApplication, lacks_only_application, member_loss_hold, target_guards_with};
 use crate::decide::outlook::predict_outlook;
 use crate::decide::placement::advice::{advise, cost_of, with_other_choices};
-use crate::decide::placement::member::{ACTIVE, Database, OutageStage, Replication, Writes};
+use crate::decide::placement::member::{ACTIVE, Database, OutageStage, Replication, Router, Writes};
 use crate::decide::placement::observe::fault::unproven_benefit;
 use crate::decide::placement::observe::servers::awaits_any_result;
 use crate::decide::placement::observe::{Assessment, assess};
@@ -310,19 +310,23 @@ pub(crate) fn announce(
     None
 }
 
-/// True if an aborted move had used up the standby, the outage lasts, and a standby could take over again.
+/// True if an outage has outlasted the abort of its move, and another move is open: because a standby is back, or
+/// as the last one that could meet the RTO.
 fn is_move_possible_again(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, reason: &Hold) -> bool {
     let Hold::AlreadyRun { run, left: false } = reason else { return false };
-    inputs.ledger.runs.get(run).is_some_and(|run| run.abort.is_some() && run.may_have_promoted())
-        && assess(inputs.settings, inputs, now, &scenario.service).is_some_and(
-            |Assessment { member, ruling, .. }| {
-                let is_ready =
-                    |id| member[id].replication == Replication::FromActive && ruling.choice(id).is_affordable();
-                member.run.is_none()
-                    && member.outage.is_some_and(|outage| outage.stage == OutageStage::Confirmed)
-                    && ruling.target.is_some_and(is_ready)
-            },
-        )
+    let Some(run) = inputs.ledger.runs.get(run).filter(|run| run.abort.is_some()) else { return false };
+    let Some(Assessment { member, ruling, .. }) = assess(inputs.settings, inputs, now, &scenario.service) else {
+        return false;
+    };
+    let Some((outage, target)) = member.outage.zip(ruling.target) else { return false };
+    let choice = ruling.choice(target);
+    let is_open = choice.is_affordable() || (choice.obstacle.is_none() && !member[ACTIVE].database.answers());
+    let is_standby_back = run.may_have_promoted() && member[target].replication == Replication::FromActive;
+    is_open
+        && member.run.is_none()
+        && member.router == Router::Works
+        && outage.stage == OutageStage::Confirmed
+        && (is_standby_back || outage.is_late)
 }
 
 /// Returns the key under which a hold pages once. A page that advises to accept a loss is outdated as soon as the

@@ -93,6 +93,10 @@ fn page(cx: &mut DecideContext<'_>, now: Now, probe: &ProbeName) -> bool {
     let Some(ScenarioSettings { name, severity, service, .. }) = affected_scenario(cx.inputs(), probe).cloned() else {
         return false;
     };
+    // The page would lack its choices.
+    if awaits_any_result(cx.inputs(), now, &service) {
+        return false;
+    }
     let reason = &hang_cause(cx.inputs(), probe).to_string();
     let moves = lacks_storage(cx.inputs(), probe).then(|| advise(cx.inputs(), now, &service));
     let fact = OutageFact::CannotWrite { reason, moves: moves.as_ref() };

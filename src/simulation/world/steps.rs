@@ -108,11 +108,22 @@ impl World<'_> {
             && accepted.any(|change| matches!(change, Change::Fence(own) if *own == server))
     }
 
+    /// A router's API shows a change that it has accepted, before resolvers do.
+    fn routes_against_accepted_change(&self, impact: &StepImpact) -> bool {
+        let Some(Change::Route { record, to }) = impact.changes.first() else { return false };
+        let mut accepted = self.pending.values().flatten().flat_map(|work| &work.changes);
+        accepted
+            .any(|change| matches!(change, Change::Route { record: same, to: other } if same == record && other != to))
+    }
+
     fn observe_step(&mut self, progress: &Progress) -> Observed {
         let evidence = String::new();
         match self.shows(&progress.impact) {
             Some(true) if self.promotes_during_fence(&progress.impact) => {
                 Observed::Unknown { reason: "its fence must finish first".to_owned() }
+            }
+            Some(true) if self.routes_against_accepted_change(&progress.impact) => {
+                Observed::NotDone { evidence, before: true.into() }
             }
             Some(true) => {
                 // Clients without a record follow the daemon's choice between two primaries.

@@ -325,8 +325,12 @@ fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<(Reg
         Serving::Nowhere => {}
     }
     if has_fuller_copy && member.serves(ACTIVE) && stay_remedy(inputs, now, assessment).is_none() {
-        // The first command would be a move, which must bring the data back and must work.
-        choices.retain(|choice| member[choice.region].data == Data::Fuller && choice.obstacle.is_none());
+        // The first command would be a move, which must work and bring the data back at no cost to other members.
+        choices.retain(|choice| {
+            member[choice.region].data == Data::Fuller
+                && choice.obstacle.is_none()
+                && choice.loss_of_others <= Writes::WithinRpo
+        });
     }
     let is_leaving = member.current_move().is_some_and(|current| current.pace == Pace::Advancing && !current.is_ending);
     if is_leaving && Observed::new(inputs, now, assessment.direction(ACTIVE)).is_source_full() {

@@ -29,7 +29,16 @@ pub(super) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
     if let Some(rival) = with_clients.min_by_key(|id| (!member[*id].is_in_use, member[*id].rank)) {
         let is_contested =
             member[ACTIVE].traffic != Traffic::Elsewhere && member.outage.is_none() && is_active_in_use(rival);
-        return if is_contested { Serving::Probably(ACTIVE) } else { Serving::From(rival) };
+        let serves_other_member = assessment.unit.situation.members.iter().any(|other| {
+            other[ACTIVE].traffic == Traffic::Here
+                && other.serves(ACTIVE)
+                && other.databases.iter().any(|shared| member.databases.contains(shared))
+        });
+        return if is_contested || (serves_other_member && is_active_in_use(rival)) {
+            Serving::Probably(ACTIVE)
+        } else {
+            Serving::From(rival)
+        };
     }
     if member.outage.is_some() || !is_primary(&ACTIVE) || member[ACTIVE].traffic == Traffic::Elsewhere {
         return Serving::Nowhere;

@@ -7,7 +7,7 @@ use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
 use crate::decide::placement::member::{Database, Traffic};
 use crate::decide::placement::observe::fences::{fencing_move, is_held_by_restart};
-use crate::decide::placement::observe::parts::stopped_processes;
+use crate::decide::placement::observe::parts::lacks_process;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::regions::stored::{Direction, last_run_end, store_roles, wake_at};
 use crate::journal::state::run::RunLedger;
@@ -54,8 +54,7 @@ impl Reinstatement {
         let cuts_off_clients =
             observed.target().takes_writes() && observed.traffic(&direction.pair.to) == Traffic::Here;
         let (start, stop) = (Start.in_region(&direction.pair.from), Stop.in_region(&direction.pair.to));
-        let was_stopped =
-            has_stopped_workloads(inputs, direction) || !stopped_processes(inputs, now, &[direction]).is_empty();
+        let was_stopped = has_stopped_workloads(inputs, direction) || lacks_process(inputs, now, direction);
         remove_steps(&mut plan, |step| match (&step.work, effect(step)) {
             _ if step.terms.is_part_of(&start) => !was_stopped,
             _ if step.terms.is_part_of(&stop) => !was_stopped || may_have_clients,

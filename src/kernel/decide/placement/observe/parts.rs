@@ -41,6 +41,13 @@ pub(crate) fn stopped_processes<'a>(inputs: Inputs<'a>, now: Now, directions: &[
     inputs.decider.parts().of(first.service()).processes.iter().filter(is_stopped).collect()
 }
 
+/// True if a process that clients need is stopped in the direction's `from`, wherever else it runs.
+pub(crate) fn lacks_process(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    let (service, region) = (direction.service(), &direction.pair.from);
+    let mut processes = inputs.decider.parts().of(service).processes.iter();
+    processes.any(|process| process.serves_clients && runs(inputs, now, service, process, region) == Truth::False)
+}
+
 /// Returns a process that must run in one region at a time, and runs in both of this direction. One that belongs to a
 /// test or to a move by hand is left out.
 pub(crate) fn doubled_process<'a>(inputs: Inputs<'a>, now: Now, direction: Direction<'_>) -> Option<&'a Process> {

@@ -118,6 +118,10 @@ impl Meter<'_> {
         let is_only =
             former.next().is_some_and(|(region, _)| *region == self.direction.pair.to) && former.next().is_none();
         let Some(moved_at) = roles.moved_at.filter(|_| is_only) else { return Amount::Unknown };
+        // A server that has gone backwards lacks older writes too.
+        if self.observed.targets().any(|target| target.setback.is_some()) {
+            return Amount::Unknown;
+        }
         let last_write = |source: &Detector| match source.log_history.last_write() {
             Some(at) if source.has_current_facts(self.now.mono) => at,
             _ => self.now.mono,

@@ -5,7 +5,7 @@ use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
 use crate::decide::placement::member::Database;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standby::{is_away, standby_fact, standby_state};
-use crate::decide::regions::source::{DISCARD_PARAMETER, check_overwrite, check_source, check_source_database};
+use crate::decide::regions::source::{DISCARD_PARAMETER, check_overwrite, check_source};
 use crate::decide::regions::stored::{Direction, store_pending};
 use crate::decide::regions::target::time_for_rejoin;
 use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change};
@@ -37,7 +37,7 @@ pub(crate) fn reprotect(
     let directions = require_directions(cx.settings, cx.inputs(), service)?;
     let chosen = match region {
         Some(region) => vec![require_direction_to(&directions, region)?],
-        None => regions_in_need(cx.inputs(), now, &directions)?,
+        None => regions_in_need(cx.inputs(), now, &directions, *discard)?,
     };
     let Some((&direction, others)) = chosen.split_first() else {
         return Ok(Answer::new(MoveAnswer::AllStandbys { service }));
@@ -86,6 +86,7 @@ fn regions_in_need<'a>(
     inputs: Inputs<'_>,
     now: Now,
     directions: &[Direction<'a>],
+    discard: bool,
 ) -> Result<Vec<Direction<'a>>, Refusal> {
     let (mut needy, mut absent) = (Vec::new(), None);
     for &direction in directions {
@@ -101,7 +102,7 @@ fn regions_in_need<'a>(
         (
             is_away(inputs, now, *direction),
             direction.active_run(inputs.ledger).is_none(),
-            check_source_database(inputs, now, *direction).is_err(),
+            check_overwrite(inputs, now, *direction, discard).is_err(),
             direction.rejoin_order(inputs, directions),
         )
     });
