@@ -65,7 +65,7 @@ const READERS: [(&str, &[&str]); 7] = [
     (
         "the kind of an action that runs the user's own code or request, proves a router, or makes a server read-only",
         &[
-            "decide::placement::observe::fences::has_source_died",
+            "decide::placement::observe::fences::only_makes_read_only",
             "plan::router_check",
             "report::readiness::findings::defer_created_resources",
             "run::guards::failed_fence::failed_fence",
