@@ -19,7 +19,9 @@ configure(`tls = { certificate_file = "${dir}/server.crt", key_file = "${dir}/se
 await start();
 
 const url = `https://127.0.0.1:${port}`;
-const get = (path, options) => new Promise((done, failed) => https.get(url + path, { ca, ...options }, done).on("error", failed));
+// A kept connection may be closed by the daemon just as it is used again.
+const get = (path, options) =>
+  new Promise((done, failed) => https.get(url + path, { ca, agent: false, ...options }, done).on("error", failed));
 const status = async (options, path = "/v1/status") => (await get(path, options)).resume().statusCode;
 const bearer = (token) => ({ headers: { authorization: `Bearer ${token}` } });
 const remote = (args, FAILOVERD_TOKEN, more) =>
