@@ -33,6 +33,9 @@ use crate::notify::context::Emitter;
 use crate::wording::advice::{Advice, NextStep, Suggestion};
 use crate::wording::{Headline, OutageFact};
 
+/// The key of the page that suggests a reprotect as the way out of an outage.
+const REJOIN_FIRST: &str = "rejoin_first";
+
 /// A decision about an incident that is recorded in the journal.
 pub(crate) struct RecordedDecision {
     pub(crate) incident: IncidentId,
@@ -150,6 +153,9 @@ fn remedy(cx: GuardContext<'_>, id: &IncidentId, reason: &Hold) -> Option<Vec<Su
         Hold::LagUnknown { .. } | Hold::LagAboveRpo { .. } => {
             let rejoin = suggest_rejoin(inputs, now, &scenario.service);
             Some(rejoin.into_iter().chain([lasting_remedy(cx, id, reason)?]).collect())
+        }
+        Hold::AlreadyRun { .. } if page_key(inputs, now, scenario, reason) == REJOIN_FIRST => {
+            Some(vec![suggest_rejoin(inputs, now, &scenario.service)?])
         }
         _ => Some(vec![lasting_remedy(cx, id, reason)?]),
     }
@@ -288,14 +294,17 @@ pub(crate) fn announce(
             warn_of_rpo(cx, now, index, id, reason);
             let key = page_key(cx.inputs(), now, scenario, reason);
             let is_new = !cx.notifier.scenario(index).reasons.contains(key);
-            let pages = || reason.pages() || is_move_possible_again(cx.inputs(), now, scenario, reason);
+            let pages =
+                || reason.pages() || key == REJOIN_FIRST || is_move_possible_again(cx.inputs(), now, scenario, reason);
             if is_new && pages() && needs_operator(cx.inputs(), now, index, scenario, id, reason) {
                 let acts = effective_mode(cx.settings, cx.journal.ledger(), scenario) != Mode::AlertOnly;
                 let guard_cx = GuardContext { inputs: cx.inputs(), now, scenario, incident: None };
                 let advice = if acts { ways_out(guard_cx, id, reason) } else { Advice::default() };
                 let subject = OutageFact::Held { reason, advice: &advice }.of(scenario);
                 notify_once(cx, now, index, id, key, NoticeKind::Holding, subject);
-                cx.notifier.scenario_mut(index).reasons.insert(Cow::Borrowed(reason.name()));
+                if reason.pages() {
+                    cx.notifier.scenario_mut(index).reasons.insert(Cow::Borrowed(reason.name()));
+                }
             }
         }
         PolicyDecision::Alert => {
@@ -332,12 +341,14 @@ fn is_move_possible_again(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSetti
 /// Returns the key under which a hold pages once. A page that advises to accept a loss is outdated as soon as the
 /// database returns and can pass its writes on.
 fn page_key(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, reason: &Hold) -> &'static str {
-    let is_about_loss = matches!(reason, Hold::LagUnknown { .. } | Hold::LagAboveRpo { .. });
-    if is_about_loss && suggest_rejoin(inputs, now, &scenario.service).is_some() {
-        "rejoin_first"
-    } else {
-        reason.name()
-    }
+    let lacks_standby = match reason {
+        Hold::LagUnknown { .. } | Hold::LagAboveRpo { .. } => true,
+        Hold::AlreadyRun { run, left: false } => {
+            inputs.ledger.runs.get(run).is_some_and(|run| run.abort.is_some() && run.may_have_promoted())
+        }
+        _ => false,
+    };
+    if lacks_standby && suggest_rejoin(inputs, now, &scenario.service).is_some() { REJOIN_FIRST } else { reason.name() }
 }
 
 /// False for a hold that ends by itself after a restart or a stall, or that delays nothing.

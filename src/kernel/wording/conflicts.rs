@@ -25,6 +25,7 @@ pub(crate) enum ConflictFact {
         label: String,
         /// The best choice, if a plain `failover` would be refused for its loss.
         costly_offer: Option<String>,
+        second_primary: Option<RegionName>,
     },
     UnknownEpoch {
         epoch: Epoch,
@@ -69,9 +70,13 @@ impl fmt::Display for ConflictReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { service, active, other, fact, advice } = self;
         let problem = match fact {
-            ConflictFact::OtherDaemon { daemon, label, costly_offer } => format!(
-                "another daemon, {daemon}, manages the same database with a state of its own, so this one changes \
+            ConflictFact::OtherDaemon { daemon, label, costly_offer, second_primary } => format!(
+                "{}another daemon, {daemon}, manages the same database with a state of its own, so this one changes \
                  nothing. Stop one of them, or make them members of one cluster. If it was lost with its region: {}",
+                second_primary
+                    .as_ref()
+                    .map(|region| format!("the database in {region} accepts writes too, and "))
+                    .unwrap_or_default(),
                 costly_offer.clone().unwrap_or_else(|| format!("`failoverd failover {label}`"))
             ),
             ConflictFact::UnknownEpoch { epoch } => format!(

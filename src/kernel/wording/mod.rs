@@ -38,4 +38,4 @@ pub(crate) use outage::{Caution, OutageFact, Request, RequestOccasion};
 pub(crate) use region::{Addition, RegionFact};
 pub use region::{count_services, list_names};
 pub(crate) use run::{Due, Lateness, Prompt, RunFact, RunTime, SlowStep};
-pub(crate) use service::{DrillFact, ServiceFact};
+pub(crate) use service::{DrillFact, OldSide, ServiceFact};

@@ -16,7 +16,7 @@ pub(crate) enum ServiceFact<'a> {
         from: &'a RegionName,
         to: &'a RegionName,
         is_state_old: bool,
-        keeps_writes: bool,
+        old_side: OldSide,
     },
     Confirmed {
         region: &'a RegionName,
@@ -134,6 +134,14 @@ pub(crate) enum ServiceFact<'a> {
     },
 }
 
+/// What becomes of the region that a move by hand has left.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum OldSide {
+    Rejoins,
+    KeepsWrites,
+    AwayWithWrites,
+}
+
 impl ServiceFact<'_> {
     pub(crate) fn of(&self, service: &str) -> Headline {
         Headline::new(self.text(service))
@@ -154,15 +162,19 @@ impl ServiceFact<'_> {
             )
         };
         match *self {
-            Self::MovedByOthers { from, to, is_state_old, keeps_writes } => {
+            Self::MovedByOthers { from, to, is_state_old, old_side } => {
                 let how = if is_state_old { "after this state was saved" } else { "by hand" };
                 let moved = format!("{service} was moved from {from} to {to} {how}; {to} is now its active region");
-                match keeps_writes {
-                    true => format!(
+                match old_side {
+                    OldSide::KeepsWrites => format!(
                         "{moved}. {from} may have more writes of its own than the RPO allows to lose, so it is made a \
                          standby only by `failoverd reprotect {service}`"
                     ),
-                    false => moved,
+                    OldSide::AwayWithWrites => format!(
+                        "{moved}. {from} does not answer, and may have more writes of its own than the RPO allows to \
+                         lose. When it returns, it is not overwritten without you"
+                    ),
+                    OldSide::Rejoins => moved,
                 }
             }
             Self::Confirmed { region } => {

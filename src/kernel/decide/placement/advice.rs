@@ -141,9 +141,12 @@ pub(crate) fn with_alternatives<'a>(inputs: Inputs<'_>, now: Now, run: &RunLedge
             && stay.is_offered()
             && stay.loss <= assessment.ruling.choice(to).loss;
         let is_best = assessment.ruling.choices.first() == Some(&stay) && stay.obstacle.is_none();
-        let is_safe_choice_first = || {
+        // With the old database gone, even a costly choice does more than a retry.
+        let helps =
+            |other: Choice| other.is_affordable() || (other.obstacle.is_none() && !member[ACTIVE].database.answers());
+        let is_other_choice_first = || {
             first_offer(inputs, now, &assessment)
-                .is_some_and(|first| first != to && assessment.ruling.choice(first).is_affordable())
+                .is_some_and(|first| first != to && helps(assessment.ruling.choice(first)))
         };
         if is_best && member.serves(ACTIVE) {
             Some(ReasonToStay::ActiveServes { service, active })
@@ -151,7 +154,7 @@ pub(crate) fn with_alternatives<'a>(inputs: Inputs<'_>, now: Now, run: &RunLedge
             Some(ReasonToStay::RouterFails { service, active })
         } else if has_fuller_side && first_offer(inputs, now, &assessment) == Some(ACTIVE) {
             Some(ReasonToStay::ActiveHasMore { service, active })
-        } else if member[to].application == Application::Down && run.may_have_promoted() && is_safe_choice_first() {
+        } else if member[to].application == Application::Down && run.may_have_promoted() && is_other_choice_first() {
             Some(ReasonToStay::TargetFails { service, target: assessment.name(to).clone() })
         } else {
             None
@@ -176,6 +179,10 @@ pub(crate) fn conflict_report(
                 Some(target) => format!("{service}@{}", assessment.name(target)),
                 None => assessment.direction(region).scenario.label().to_owned(),
             },
+            second_primary: member
+                .others()
+                .find(|id| member[*id].database.takes_writes() && member[ACTIVE].database.takes_writes())
+                .map(|id| assessment.name(id).clone()),
             costly_offer: offers(inputs, now, assessment)
                 .into_iter()
                 .map(|(_, offer)| offer)
@@ -256,9 +263,19 @@ fn takes_commands(inputs: Inputs<'_>, assessment: &Assessment<'_>) -> bool {
 
 fn list_offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Advice {
     let offers = offers(inputs, now, assessment);
+    if offers.is_empty() {
+        return Advice(way_back_of_apart(inputs, now, assessment).into_iter().map(Suggestion::Choose).collect());
+    }
     let is_unclear = offers.len() > 1 && matches!(serving(inputs, now, assessment), Serving::Probably(_));
     let look = is_unclear.then(|| Suggestion::LookFirst { service: assessment.service().clone() });
     Advice(look.into_iter().chain(offers.into_iter().map(|(_, offer)| Suggestion::Choose(offer))).collect())
+}
+
+/// Returns the choice that brings back the member which has left, if it has taken this one's clients along.
+fn way_back_of_apart(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Option<Offer> {
+    let (service, _) = assessment.unit.apart.as_ref().filter(|_| !assessment.member.has_clients(ACTIVE))?;
+    let offers = offers(inputs, now, &assess(inputs.settings, inputs, now, service)?);
+    offers.into_iter().map(|(_, offer)| offer).find(|offer| offer.region == *assessment.name(ACTIVE))
 }
 
 /// Returns the target of the move, if the choice of this region would end it for something worse.
@@ -313,8 +330,12 @@ fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<(Reg
         _ if has_fuller_copy && member.serves(ACTIVE) && is_fuller_copy_being_overwritten(inputs, assessment) => {
             choices.clear()
         }
-        // The only command would give up the main database for a cache.
-        Serving::From(ACTIVE) if has_fuller_copy && stay_remedy(inputs, now, assessment).is_none() => choices.clear(),
+        // The only command would give up the database that serves.
+        Serving::From(ACTIVE) | Serving::Probably(ACTIVE)
+            if has_fuller_copy && stay_remedy(inputs, now, assessment).is_none() =>
+        {
+            choices.clear()
+        }
         Serving::From(ACTIVE) | Serving::Nowhere if is_active_likely_to_fail(inputs, now, assessment) => {
             choices.sort_by_key(|choice| choice.region == ACTIVE || !choice.is_affordable());
         }
@@ -432,7 +453,11 @@ fn allowance(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, region: 
     let is_routed_to =
         |id| member.current_move().is_some_and(|current| (current.to, current.stage) == (id, MoveStage::Routed));
     let is_taken = |id: RegionId| {
-        id != region && member[id].database == Database::Writable && (member.has_clients(id) || is_routed_to(id))
+        id != region
+            && member[id].database == Database::Writable
+            && (member.has_clients(id)
+                || is_routed_to(id)
+                || Observed::new(inputs, now, assessment.direction(id)).names().may_be_cached_at_target())
     };
     let elsewhere = member.others().map(|id| assessment.amount_only_in(id, region)).max().unwrap_or(Amount::None);
     if elsewhere != Amount::None

@@ -1,7 +1,7 @@
 //! The regions from which a unit could serve, each with its obstacle and its cost. Staying is one of them.
 
 use crate::decide::placement::member::{
-    ACTIVE, Clients, Data, Database, Fitness, Member, Pace, Place, RegionId, Router, Standing, Traffic, Writes,
+    ACTIVE, Clients, Data, Database, Fitness, Member, Pace, Place, Region, RegionId, Router, Standing, Traffic, Writes,
 };
 use crate::decide::placement::situation::{Losses, MemberId, Phase, Situation};
 
@@ -161,9 +161,12 @@ fn candidate(situation: &Situation, working: &[bool], rank: usize) -> Option<Can
         None => situation.ids().map(hindrance_of).max()?,
     };
     let loss = present().map(|(_, choice)| choice.loss).max()?;
+    let has_other_data = |region: &Region| {
+        region.data > Data::Service || (region.data == Data::Fuller && region.database != Database::Down)
+    };
     let order = Order {
         hindrance,
-        data: regions().map(|region| region.data).filter(|data| *data != Data::Service).max().unwrap_or(Data::Service),
+        data: regions().filter(has_other_data).map(|region| region.data).max().unwrap_or(Data::Service),
         excess: (loss.max(Writes::WithinRpo), (loss == Writes::BeyondRpo).then_some(rank)),
         left_down: situation.ids().filter(|id| hindrance_of(*id) != Hindrance::None).count(),
         loss,

@@ -1,7 +1,7 @@
 //! Keeps the situation of a unit with its decision for one evaluation, so that its members do not each read all others.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::decision::{Decision, decide};
@@ -73,6 +73,19 @@ impl DecidedUnit {
     }
 }
 
+/// How far a unit has moved from one region to another. The first member that needs a fact reads it for all.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    /// The members that a run has moved there.
+    pub(super) arrived: OnceLock<Vec<ServiceName>>,
+    /// True once a router has accepted a change for any member.
+    pub(super) is_routed: OnceLock<bool>,
+    /// True if clients or workers of any member may have been sent there.
+    pub(super) is_exposed: OnceLock<bool>,
+    /// The members whose clients are sent there again, after the unit has left it.
+    pub(super) sent_back: OnceLock<Vec<ServiceName>>,
+}
+
 /// The first service of a unit, and the region in which its members run.
 pub(crate) type UnitKey = (ServiceName, RegionName);
 
@@ -81,13 +94,28 @@ pub(crate) type UnitKey = (ServiceName, RegionName);
 pub(crate) struct DecidedUnits {
     at: MonoTime,
     units: HashMap<UnitKey, Arc<DecidedUnit>>,
+    /// By the unit and the target, with the position of the journal from which each was read.
+    progress: HashMap<(UnitKey, RegionName), (u64, Arc<Progress>)>,
 }
 
 impl DecidedUnits {
-    pub(super) fn take(&mut self, now: MonoTime, key: &UnitKey) -> Option<Arc<DecidedUnit>> {
+    fn advance(&mut self, now: MonoTime) {
         if std::mem::replace(&mut self.at, now) != now {
             self.clear();
         }
+    }
+
+    pub(super) fn progress(&mut self, now: MonoTime, seq: u64, key: (UnitKey, RegionName)) -> Arc<Progress> {
+        self.advance(now);
+        let (read_at, progress) = self.progress.entry(key).or_default();
+        if std::mem::replace(read_at, seq) != seq {
+            *progress = Arc::default();
+        }
+        Arc::clone(progress)
+    }
+
+    pub(super) fn take(&mut self, now: MonoTime, key: &UnitKey) -> Option<Arc<DecidedUnit>> {
+        self.advance(now);
         self.units.remove(key)
     }
 
@@ -97,5 +125,6 @@ impl DecidedUnits {
 
     pub(crate) fn clear(&mut self) {
         self.units.clear();
+        self.progress.clear();
     }
 }

@@ -84,7 +84,12 @@ pub(crate) fn duties(member: &Member, ruling: &Ruling) -> Duties {
             None => (Action::Wait, Some(Conflict::UnknownEpoch)),
         },
     };
+    let action = if action == Action::Wait && has_refusal_lapsed(member) { Action::AskAgain } else { action };
     Duties { action, upkeep: Vec::new(), conflict: conflict.map(|conflict| (conflict, ACTIVE)) }
+}
+
+fn has_refusal_lapsed(member: &Member) -> bool {
+    member.outage.is_some_and(|outage| outage.answer == Answer::Refused && outage.has_worsened)
 }
 
 fn with_own_journal(member: &Member, ruling: &Ruling) -> Duties {
@@ -145,8 +150,7 @@ fn remedy(member: &Member, ruling: &Ruling) -> Action {
     } else if is_better_than_nothing(member, stay, choices) {
         Action::RestoreTraffic
     } else if let Some(region) = member.outage.and(ruling.target) {
-        let has_lapsed = member.outage.is_some_and(|outage| outage.answer == Answer::Refused && outage.has_worsened);
-        if has_lapsed { Action::AskAgain } else { Action::FailOver(region) }
+        if has_refusal_lapsed(member) { Action::AskAgain } else { Action::FailOver(region) }
     } else if is_traffic_astray(member) && stay.obstacle.is_none() && stay.loss == Writes::None {
         Action::RestoreTraffic
     } else {
@@ -263,7 +267,12 @@ pub(crate) fn is_rejoin_way_out(member: &Member) -> bool {
 
 /// Returns what a move that goes on needs beside its run.
 fn support_move(member: &Member, current: Move) -> Action {
-    if current.awaits_router_check && (current.is_source_lost || member[ACTIVE].traffic == Traffic::Elsewhere) {
+    let have_clients_left = match member[ACTIVE].traffic {
+        Traffic::Elsewhere => true,
+        Traffic::Unknown => current.kind == MoveKind::Ordered && member[current.to].traffic == Traffic::Here,
+        Traffic::Here | Traffic::Unobserved => false,
+    };
+    if current.awaits_router_check && (current.is_source_lost || have_clients_left) {
         Action::SkipRouterCheck
     } else if !current.is_ending && may_fence_old_side(member, current) {
         Action::FenceOldSide

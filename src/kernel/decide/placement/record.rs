@@ -18,7 +18,7 @@ use crate::event::EngineEffect;
 use crate::model::response::service_roles::Consent;
 use crate::model::{Alert, AlertCause, AlertKey, Importance, Notice, NoticeKind, Now, ServiceRoles};
 use crate::notify::context::Emitter;
-use crate::wording::ServiceFact;
+use crate::wording::{OldSide, ServiceFact};
 
 /// The time that a difference must last before it counts, so that all probes have seen the change. An operator may
 /// also be in the middle of a move.
@@ -58,6 +58,7 @@ fn find(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, duties: &Duti
     let member = &assessment.member;
     let has_traffic = match conflict.0 {
         Conflict::TwoWritable => member[conflict.1].traffic == Traffic::Here,
+        Conflict::OtherDaemon => member.others().any(|id| member[id].database.takes_writes()),
         Conflict::UnknownEpoch => {
             member.others().any(|id| member[id].database.takes_writes() && member[id].traffic != Traffic::Elsewhere)
         }
@@ -128,10 +129,9 @@ fn record(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, fin
     let earlier = cx.decider.scenarios[first.index].reported_conflict.take();
     let (importance, alert, subject, roles) = match finding {
         Finding::Moved(region) => {
-            let (roles, keeps_writes) = adopt(cx, now, assessment, region);
+            let (roles, old_side) = adopt(cx, now, assessment, region);
             let to = assessment.name(region);
-            let subject =
-                ServiceFact::MovedByOthers { from, to, is_state_old: was_old, keeps_writes }.of(service.as_str());
+            let subject = ServiceFact::MovedByOthers { from, to, is_state_old: was_old, old_side }.of(service.as_str());
             (Importance::Page, None, subject, roles)
         }
         Finding::Confirmed => (
@@ -202,7 +202,12 @@ fn own_command(reported: ReportedConflict) -> Option<Conflict> {
 }
 
 /// Returns the roles after a move by hand, and the end of its page. The old side keeps what may be more than the RPO.
-fn adopt(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, region: RegionId) -> (ServiceRoles, bool) {
+fn adopt(
+    cx: &mut DecideContext<'_>,
+    now: Now,
+    assessment: &Assessment<'_>,
+    region: RegionId,
+) -> (ServiceRoles, OldSide) {
     let (direction, from) = (assessment.direction(region), assessment.name(ACTIVE));
     // The old region may be healthy and still have clients, as in a switchover.
     compare_after_move(cx, now, direction, direction.pair.switchover.as_ref().or(direction.scenario.plan.as_ref()));
@@ -210,8 +215,15 @@ fn adopt(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, regi
     match roles.pending.get_mut(from) {
         Some(pending) if assessment.member[region].lacks > Writes::WithinRpo => {
             pending.consent = Consent::Refused;
-            (roles, true)
+            (
+                roles,
+                if assessment.member[ACTIVE].database.answers() {
+                    OldSide::KeepsWrites
+                } else {
+                    OldSide::AwayWithWrites
+                },
+            )
         }
-        _ => (roles, false),
+        _ => (roles, OldSide::Rejoins),
     }
 }

@@ -4,8 +4,12 @@ use crate::decide::context::Inputs;
 use crate::decide::placement::member::{ACTIVE, Clients, Data, Database, RegionId, Standing, Traffic, Writes};
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::identity::{LostData, lost_data};
+use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::standing::last_move;
 use crate::decide::placement::observe::writers::{has_source_failed_since_promotion, is_source_in_use};
+use crate::decide::regions::stored::Direction;
 use crate::model::Now;
+use crate::model::response::service_roles::PendingReason;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Serving {
@@ -22,10 +26,16 @@ pub(super) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
     let rivals: Vec<RegionId> = member.others().filter(is_primary).collect();
     let is_active_in_use =
         |beside: RegionId| is_primary(&ACTIVE) && is_source_in_use(inputs, now, assessment.direction(beside));
+    let shows_life = |id: RegionId| {
+        member[id].is_in_use
+            || Observed::new(inputs, now, assessment.direction(id))
+                .names()
+                .has_application_just_passed(assessment.name(id))
+    };
     let with_clients = rivals
         .iter()
         .copied()
-        .filter(|id| member.serves(*id) || (member.clients(*id) == Clients::AtOther && member[*id].is_in_use));
+        .filter(|id| member.serves(*id) || (member.clients(*id) == Clients::AtOther && shows_life(*id)));
     if let Some(rival) = with_clients.min_by_key(|id| (!member[*id].is_in_use, member[*id].rank)) {
         let is_contested =
             member[ACTIVE].traffic != Traffic::Elsewhere && member.outage.is_none() && is_active_in_use(rival);
@@ -47,6 +57,9 @@ pub(super) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
         return match lost_data(inputs, now, assessment.direction(fuller)) {
             LostData::OfCache => Serving::From(ACTIVE),
             LostData::Unclear => Serving::Probably(ACTIVE),
+            LostData::OfMainDatabase if was_passed_over(inputs, assessment.direction(fuller)) => {
+                Serving::Probably(ACTIVE)
+            }
             // Another service of the unit would pay for it with a database that is whole.
             LostData::OfMainDatabase if assessment.ruling.choice(fuller).loss_of_others > Writes::WithinRpo => {
                 Serving::Probably(ACTIVE)
@@ -73,4 +86,10 @@ pub(super) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
         }
         None => Serving::From(ACTIVE),
     }
+}
+
+/// True if a person has accepted a loss to run in the direction's `from`, and `to` has not followed it since.
+fn was_passed_over(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {
+    direction.pending(inputs.ledger).is_some_and(|pending| pending.reason == PendingReason::Orphaned)
+        && last_move(inputs, direction).is_some_and(|run| run.purpose.allowed_loss().is_some())
 }

@@ -14,7 +14,8 @@ use crate::decide::placement::duties::{Action, Upkeep};
 use crate::decide::placement::member::{
     ACTIVE, Answer, Clients, Database, Fitness, Member, Outage, OutageStage, Router, Run,
 };
-use crate::decide::placement::observe::{Assessment, assess, unit_key};
+use crate::decide::placement::observe::progress::unit_key;
+use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::detect::detector::Detector;
 use crate::model::indexes::ScenarioIndex;

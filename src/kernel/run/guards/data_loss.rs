@@ -95,7 +95,23 @@ impl RunGuards<'_> {
             Some(Role::Primary) if has_promoted => self.after_promotion(sides),
             _ => self.before_promotion(sides, context),
         });
-        objections.into_iter().find(|objection| !self.is_overruled(objection.stop.reason))
+        objections.chain(self.loss_of_members(context)).find(|objection| !self.is_overruled(objection.stop.reason))
+    }
+
+    /// A lead moves the traffic for the whole unit, so the databases that only other members use count too.
+    fn loss_of_members(&self, context: CheckContext) -> Option<Objection> {
+        let Self { inputs, now, run, gate, .. } = *self;
+        if gate != Gate::BeforeTraffic || inputs.ledger.lead_of(run).is_some() {
+            return None;
+        }
+        Direction::named(inputs.settings, inputs, &run.scenario)?.members_with_other_databases(inputs).find_map(
+            |member| {
+                let own = member.active_move(inputs.ledger)?;
+                inputs.ledger.lead_of(own).filter(|lead| lead.id == run.id)?;
+                let objection = RunGuards::new(inputs, now, own, own.promotions().next()?, gate)?.data_loss(context);
+                objection.filter(|objection| objection.stop.reason == StopReason::StrandedWrites)
+            },
+        )
     }
 
     /// Returns the largest loss that an operator has accepted for this run.

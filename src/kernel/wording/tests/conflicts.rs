@@ -15,7 +15,7 @@ fn every_conflict() {
     let source = include_str!("../conflicts.rs");
     let east = || RegionName::from("east");
     let facts = [
-        OtherDaemon { costly_offer: None, daemon: "dr-2".into(), label: "shop".into() },
+        OtherDaemon { costly_offer: None, second_primary: None, daemon: "dr-2".into(), label: "shop".into() },
         UnknownEpoch { epoch: Epoch(7) },
         UnknownEpochBeforeUpgrade { epoch: Epoch(7) },
         ActiveLostData,

@@ -190,7 +190,7 @@ fn about_services(cause: &AbortCause) -> String {
     let (scenario, plan) = (&"shop-east-to-west".into(), &"shop-failover-east-to-west".into());
     let adjustment = &Adjustment { change: AdjustmentKind::Grow, region: "west".into() };
     let facts = [
-        MovedByOthers { from, to, is_state_old: false, keeps_writes: true },
+        MovedByOthers { from, to, is_state_old: false, old_side: super::service::OldSide::KeepsWrites },
         Confirmed { region: to },
         Conflict { text: "the database in east accepts writes, but the active region is west" },
         ConflictOver { region: to },

@@ -9,11 +9,12 @@ pub(crate) mod local_failover;
 mod member;
 pub(crate) mod names;
 pub(crate) mod parts;
+pub(crate) mod progress;
 mod region;
 pub(crate) mod run;
 pub(crate) mod servers;
 pub(crate) mod standby;
-mod standing;
+pub(super) mod standing;
 pub(crate) mod worsening;
 pub(crate) mod writers;
 mod writes;
@@ -30,6 +31,7 @@ use crate::decide::placement::decided::{DecidedUnit, UnitKey};
 use crate::decide::placement::decision::Ruling;
 use crate::decide::placement::duties::{Duties, duties};
 use crate::decide::placement::member::{ACTIVE, Data, Database, Member, Place, RegionId, Traffic};
+use crate::decide::placement::observe::progress::unit_key;
 use crate::decide::placement::situation::{Losses, MemberId};
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
 use crate::model::{Now, ProbeName, RegionName, ReplicationPair, ScenarioSettings, ServiceName, Settings};
@@ -156,11 +158,6 @@ pub(crate) fn assess_alone<'a>(inputs: Inputs<'_>, now: Now, directions: Vec<Dir
     unit.add(directions.first()?.service(), observe_member(inputs, now, unit.next_id(), &directions));
     unit.decide();
     Assessment::new(Arc::new(unit), directions)
-}
-
-/// Returns `None` if the service of this active direction shares nothing.
-pub(crate) fn unit_key(inputs: Inputs<'_>, direction: Direction<'_>) -> Option<UnitKey> {
-    Some((inputs.decider.units().group_of(direction.service()).first()?.clone(), direction.pair.from.clone()))
 }
 
 fn observe_unit(inputs: Inputs<'_>, now: Now, (first_service, region): &UnitKey) -> DecidedUnit {

@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::placement::member::Traffic;
+use crate::decide::placement::observe::standing::last_move;
 use crate::decide::regions::stored::Direction;
 use crate::detect::detector::Detector;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{CauseKind, Health, MonoTime, Now, ProbeName, RegionName, Role};
+use crate::plan::longest_ttl;
 use crate::plan::parts::{Name, ServiceParts};
 
 /// The time after a move for which a resolver may still return the former region.
@@ -63,7 +65,26 @@ impl<'a> Names<'a> {
         }
         let mut destinations =
             name.probes.keys().filter(|region| self.read(name, region) != Traffic::Elsewhere).peekable();
-        destinations.peek().is_some() && destinations.all(|region| self.application(region) == Health::Up)
+        destinations.peek().is_some()
+            && destinations.all(|region| self.application(region) == Health::Up && !self.is_kept_by_pool(region))
+    }
+
+    /// True if a region's database goes on taking writes, although the databases' names have left it.
+    pub(super) fn is_kept_by_pool(self, region: &RegionName) -> bool {
+        let Self { inputs, now, direction, parts } = self;
+        let has_left = |name: &Name| name.is_of_database && self.read(name, region) == Traffic::Elsewhere;
+        let is_written_to = |server: &Detector| {
+            let recently = now.mono.minus(server.settings.max_age.get());
+            server.role() == Some(Role::Primary)
+                && !server.is_fenced()
+                && server.log_history.last_write() > Some(recently)
+        };
+        let directions = inputs.decider.directions_of(direction.service()).iter();
+        let inbound =
+            directions.filter_map(|index| Direction::at(inputs.settings, *index)).filter(|own| own.pair.to == *region);
+        let pairs = inbound.take(1).flat_map(|own| &own.scenario.replication);
+        parts.names.iter().any(has_left)
+            && pairs.filter_map(|pair| inputs.monitor.detector(&pair.standby)).any(is_written_to)
     }
 
     /// Returns the health of a region's application. It is unknown without a health check.
@@ -73,6 +94,13 @@ impl<'a> Names<'a> {
         let healths =
             probes.filter_map(|probe| Some(monitor.verdict(monitor.index_of(probe)?, self.now.mono).health()));
         healths.min_by_key(|health| (*health != Health::Down, *health == Health::Up)).unwrap_or(Health::Unknown)
+    }
+
+    /// True if a region's application has passed its last check, although it may not count as up yet.
+    pub(crate) fn has_application_just_passed(self, region: &RegionName) -> bool {
+        let probes = self.parts.applications.get(region).into_iter().flat_map(|application| &application.probes);
+        probes.filter_map(|probe| self.inputs.monitor.detector(probe)).map(|probe| probe.last_up > probe.last_bad).min()
+            == Some(true)
     }
 
     /// Returns a standby region whose application serves clients from the databases in the direction's `from`.
@@ -89,6 +117,16 @@ impl<'a> Names<'a> {
         let has_left =
             |name: &Name| self.is_relayed(name) && self.read(name, &self.direction.pair.from) == Traffic::Elsewhere;
         self.serving_standby().is_some() && self.parts.names.iter().all(|name| name.is_of_database || has_left(name))
+    }
+
+    /// True if the service has left the direction's `to` so recently that resolvers may still send clients there.
+    pub(crate) fn may_be_cached_at_target(self) -> bool {
+        let Self { inputs, now, direction, .. } = self;
+        last_move(inputs, direction).zip(self.moved_at()).is_some_and(|(run, at)| {
+            let left = Direction::named(inputs.settings, inputs, &run.scenario);
+            left.is_some_and(|left| left.pair.from == direction.pair.to)
+                && now.mono < at + longest_ttl(&run.plan, inputs.decider.record_ttl)
+        })
     }
 
     /// True if a name sends no client to the direction's `from`.
@@ -111,11 +149,25 @@ impl<'a> Names<'a> {
         astray.filter_map(|name| name.probes.get(to).cloned()).collect()
     }
 
+    /// True if a router has fallen silent after it showed a name outside the active region, and no run has changed it since.
+    fn was_left_astray(self, probe: &Detector, region: &RegionName) -> bool {
+        let Self { inputs, now, direction, .. } = self;
+        let is_astray = has_fallen_silent(probe) && *region != direction.pair.from && probe.facts_at > self.moved_at();
+        let Some(read_at) = probe.facts_at.filter(|_| is_astray) else { return false };
+        let service = direction.service();
+        let recent =
+            inputs.ledger.runs.newest(None).take_while(|run| now.mono_of(run.started) + MAX_CACHE_AGE >= read_at);
+        let mut own =
+            recent.filter(|run| run.service == *service || inputs.decider.units().is_same_group(&run.service, service));
+        !own.any(|run| run.has_routed() && run.ended.is_none_or(|(_, at)| now.mono_of(at) >= read_at))
+    }
+
     fn read(self, name: &Name, region: &RegionName) -> Traffic {
         let Some(detector) = self.probe(name, region) else { return Traffic::Unobserved };
         let (now, moved_at) = (self.now.mono, self.moved_at());
         if let Some(role) = detector.role() {
             return match role {
+                Role::Primary if self.was_left_astray(detector, region) => Traffic::Here,
                 _ if !detector.has_current_facts(now) || detector.facts_at < moved_at => Traffic::Unknown,
                 Role::Primary => Traffic::Here,
                 Role::Replica => Traffic::Elsewhere,

@@ -7,6 +7,7 @@ use crate::decide::guards::target::data_loss_hold;
 use crate::decide::placement::member::{Move, MoveKind, MoveStage, Pace, RegionId, Router, Run, Traffic};
 use crate::decide::placement::observe::fault::MIN_SWITCHOVER_TIME;
 use crate::decide::placement::observe::fences::has_source_died;
+use crate::decide::placement::observe::progress::progress;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standing::last_move;
 use crate::decide::placement::situation::{MemberId, Phase};
@@ -20,8 +21,8 @@ use crate::model::indexes::StepIndex;
 use crate::model::response::service_roles::PendingRegion;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{
-    AdjustmentKind, Applied, EffectKind, Gate, GuardStop, Now, ProbeName, Purpose, ServiceRoles, StepEnd, StopReason,
-    Truth, WallTime, Work,
+    AdjustmentKind, Applied, EffectKind, Gate, GuardStop, Now, ProbeName, Purpose, ServiceName, ServiceRoles, StepEnd,
+    StopReason, Truth, WallTime, Work,
 };
 use crate::plan::router_check::is_router_check;
 use crate::plan::ttl_of_step;
@@ -98,11 +99,17 @@ pub(crate) fn arrived_member<'a>(inputs: Inputs<'a>, now: Now, direction: Direct
         return None;
     }
     let moved_at = roles.get(service).and_then(|own| own.moved_at);
-    units.group_of(service).iter().find_map(|other| {
-        let roles = roles.get(other)?;
-        let has_arrived = roles.active == direction.pair.to && roles.moved_by.is_some() && roles.moved_at > moved_at;
-        (has_arrived && units.covers(other, service)).then_some(roles)
-    })
+    let has_arrived = |other: &&ServiceName| {
+        roles.get(*other).is_some_and(|roles| roles.active == direction.pair.to && roles.moved_by.is_some())
+    };
+    let progress = progress(inputs, now, direction);
+    let arrived =
+        progress.arrived.get_or_init(|| units.group_of(service).iter().filter(has_arrived).cloned().collect());
+    arrived
+        .iter()
+        .filter(|other| units.covers(other, service))
+        .filter_map(|other| roles.get(other))
+        .find(|roles| roles.moved_at > moved_at)
 }
 
 pub(super) fn router(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>]) -> Router {
@@ -202,7 +209,9 @@ impl<'a> Watch<'a> {
         } else if run.may_have_promoted() {
             // Sentinel sends the clients to the server that it has promoted, so that counts as moved traffic.
             let is_routed = self.observed().targets().any(Detector::is_promoted_for_good)
-                || direction.sharing(inputs.settings, inputs).any(has_routed)
+                || *progress(inputs, self.now, direction)
+                    .is_routed
+                    .get_or_init(|| direction.sharing(inputs.settings, inputs).any(has_routed))
                 || is_caused(Harm::ReturnedSideAlwaysFenced);
             if is_routed { MoveStage::Routed } else { MoveStage::Promoted }
         } else if run.has_begun_move() || run.past_no_return() {
@@ -212,9 +221,16 @@ impl<'a> Watch<'a> {
         }
     }
 
-    /// True if the router has accepted a change long ago, and still shows every name in the old region.
+    /// True if what the router has accepted has moved no client: a pool ignores the database's name, or every name still
+    /// leads to the old region long afterwards.
     fn is_route_unapplied(self) -> bool {
         let (run, pair) = (self.run, self.direction.pair);
+        let has_unsent_route = run
+            .steps_with(EffectKind::Route)
+            .any(|route| run.steps[route].attempts == 0 && !run.steps[route].is_finished());
+        if has_unsent_route && self.observed().names().is_kept_by_pool(&pair.from) {
+            return true;
+        }
         let mut open = self.open_steps().filter(|step| run.steps_with(EffectKind::Route).any(|route| route == *step));
         open.any(|step| self.open_for(step) >= overrun_time(self.inputs, run, step))
             && self.observed().traffic(&pair.from) == Traffic::Here

@@ -5,6 +5,8 @@ use std::time::Duration;
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::placement::member::{Database, Traffic};
 use crate::decide::placement::observe::identity::is_fuller_copy;
+use crate::decide::placement::observe::progress::progress;
+use crate::decide::placement::observe::run::arrived_member;
 use crate::decide::placement::observe::servers::{Observed, is_empty, streams_from};
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::stored::{Direction, store_pending, wake_at};
@@ -33,8 +35,10 @@ const REBUILD_WINDOW: Duration = Duration::from_hours(24);
 /// Updates the stored state of the direction's `to` from its observations.
 pub(crate) fn track_standby(cx: &mut DecideContext<'_>, now: Now, direction: Direction<'_>) {
     let run = direction.active_run(cx.journal.ledger());
-    if run.is_some_and(|run| !run.is_reprotect() && !run.is_recovered()) {
-        // The run is about to make this region the active one.
+    if run.is_some_and(|run| !run.is_reprotect() && !run.is_recovered())
+        || arrived_member(cx.inputs(), now, direction).is_some()
+    {
+        // This region is about to become the active one.
         return;
     }
     measure_stranded_writes(cx, now, direction);
@@ -145,13 +149,16 @@ fn has_clients_again(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> 
             || own.awaited_return(inputs).is_some()
     };
     let has_clients = |own| Observed::new(inputs, now, own).traffic(&direction.pair.to) == Traffic::Here;
-    let has_noted_clients = |other: Direction<'_>| {
-        other.pending(inputs.ledger).is_some_and(|pending| pending.served_since.is_some())
-            && inputs.decider.units().covers(direction.service(), other.service())
-    };
+    let is_noted =
+        |member: &Direction<'_>| member.pending(inputs.ledger).is_some_and(|pending| pending.served_since.is_some());
+    let (progress, members) =
+        (progress(inputs, now, direction), direction.sharing(inputs.settings, inputs).chain([direction]));
+    let sent_back = progress.sent_back.get_or_init(|| {
+        members.filter(is_noted).filter(|member| has_clients(*member)).map(|member| member.service().clone()).collect()
+    });
     !is_returning(direction)
         && (has_clients(direction)
-            || direction.sharing(inputs.settings, inputs).any(|other| has_noted_clients(other) && has_clients(other)))
+            || sent_back.iter().any(|other| inputs.decider.units().covers(direction.service(), other)))
 }
 
 /// True if a standby has gone down or restarted as a primary. One that turns into a primary while it is up was promoted

@@ -52,7 +52,7 @@ pub(super) fn is_move_disputed(inputs: Inputs<'_>, observed: Observed<'_>, direc
     observed.pairs().any(contradicts) && !is_caused(Harm::EpochsIgnored)
 }
 
-pub(super) fn last_move<'a>(inputs: Inputs<'a>, direction: Direction<'_>) -> Option<&'a RunLedger> {
+pub(crate) fn last_move<'a>(inputs: Inputs<'a>, direction: Direction<'_>) -> Option<&'a RunLedger> {
     inputs.ledger.runs.get(inputs.ledger.roles.get(direction.service())?.moved_by.as_ref()?)
 }
 

@@ -5,6 +5,7 @@
 use crate::decide::context::Inputs;
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::member::{Data, Database, Region, Replication, Standing, Traffic, Writes};
+use crate::decide::placement::observe::progress::progress;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standing::is_move_disputed;
 use crate::decide::regions::parts::scenario_of_run;
@@ -206,12 +207,14 @@ impl Meter<'_> {
     /// True if clients or workers may have been sent to the target of the move.
     fn is_exposed(&self) -> bool {
         let Self { inputs, now, direction, .. } = *self;
-        direction.sharing(inputs.settings, inputs).chain([direction]).any(|direction| {
+        let is_exposed = |direction: Direction<'_>| {
             // Without a traffic probe, clients may find the new primary themselves.
             let traffic = Observed::new(inputs, now, direction).traffic(&direction.pair.to);
             matches!(traffic, Traffic::Here | Traffic::Unobserved)
                 || direction.active_move(inputs.ledger).is_some_and(RunLedger::may_have_sent_writers)
-        })
+        };
+        let mut members = direction.sharing(inputs.settings, inputs).chain([direction]);
+        *progress(inputs, now, direction).is_exposed.get_or_init(|| members.any(is_exposed))
     }
 
     /// What it took before was given up with it. It counts again once clients are sent back to it.
