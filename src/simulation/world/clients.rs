@@ -3,7 +3,7 @@
 //! Some customers follow a changed record at once, and the others after its TTL. An application takes the whole TTL.
 
 use super::World;
-use super::server::{Server, ServerId};
+use super::server::{Access, Server, ServerId};
 use super::services::{Connection, Database, RecordId, Service};
 use kernel::model::ServiceName;
 
@@ -42,7 +42,13 @@ impl World<'_> {
             return service.region(&self.records[record].target);
         }
         let servers = &service.databases.first()?.servers;
-        servers.iter().position(|server| *server == self.databases.serving(*server))
+        let meant = servers.iter().position(|server| *server == self.databases.serving(*server))?;
+        // As libpq does with `target_session_attrs`, they pass over a server that is read-only.
+        let is_fenced = self.databases[servers[meant]].access == Access::ReadOnly;
+        let is_open = |server: &ServerId| {
+            is_fenced && self.databases[*server].is_open_primary() && !self.databases[*server].has_testers
+        };
+        servers.iter().position(is_open).or(Some(meant))
     }
 
     /// Returns the servers that the application in a region uses, one for each database that it needs.

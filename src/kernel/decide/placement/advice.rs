@@ -273,7 +273,11 @@ fn list_offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Adv
 
 /// Returns the choice that brings back the member which has left, if it has taken this one's clients along.
 fn way_back_of_apart(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Option<Offer> {
-    let (service, _) = assessment.unit.apart.as_ref().filter(|_| !assessment.member.has_clients(ACTIVE))?;
+    let (service, _) = assessment
+        .unit
+        .apart
+        .as_ref()
+        .filter(|_| assessment.member.run.is_none() && !assessment.member.has_clients(ACTIVE))?;
     let offers = offers(inputs, now, &assess(inputs.settings, inputs, now, service)?);
     offers.into_iter().map(|(_, offer)| offer).find(|offer| offer.region == *assessment.name(ACTIVE))
 }
@@ -287,7 +291,14 @@ fn better_target(assessment: &Assessment<'_>, region: RegionId) -> Option<Region
     let loses_more = offered.loss > Writes::WithinRpo && offered.loss >= target.loss;
     let is_open = member[current.to].fitness == Fitness::Ready
         && target.stranded.is_none()
-        && matches!(target.obstacle, None | Some(Obstacle::Stuck));
+        && match target.obstacle {
+            None | Some(Obstacle::Stuck) => true,
+            // Its writes show that the change has arrived.
+            Some(Obstacle::Router) => {
+                current.stage == MoveStage::Routed && member[current.to].extra == Writes::BeyondRpo
+            }
+            Some(_) => false,
+        };
     (is_open && (loses_more || (may_not_serve && target.loss <= Writes::WithinRpo))).then_some(current.to)
 }
 

@@ -3,6 +3,7 @@
 //! A unit that serves is left where it is. Any other takes its cheapest choice if that is within the RPO, and otherwise
 //! a person is asked. Whether a run may start at this moment is a matter for `admit`.
 
+use crate::decide::placement::adoption::adopted_place;
 use crate::decide::placement::choices::{Choice, Choices, Obstacle, own_choice};
 use crate::decide::placement::member::{
     ACTIVE, Database, Fitness, Member, Move, MoveKind, MoveStage, OutageStage, Pace, Place, RegionId, Router, Writes,
@@ -16,6 +17,7 @@ pub(crate) struct Decision {
     targets: Vec<Place>,
     /// The reason to give up the move, and the member whose run ends first. The others end with it.
     ending: Option<(MemberId, Ending)>,
+    adopted: Option<Place>,
 }
 
 /// The decision of a unit, in the regions of one member.
@@ -35,6 +37,8 @@ pub(crate) enum Course {
     Move(RegionId),
     /// The databases have moved there, and the remaining members follow.
     Join(RegionId),
+    /// People have moved the unit there.
+    Adopt(RegionId),
     GiveUp(Ending),
 }
 
@@ -67,7 +71,7 @@ impl Course {
     pub(crate) fn destination(self) -> Option<RegionId> {
         match self {
             Self::Move(region) | Self::Join(region) => Some(region),
-            Self::Remain | Self::GiveUp(_) => None,
+            Self::Remain | Self::Adopt(_) | Self::GiveUp(_) => None,
         }
     }
 }
@@ -83,7 +87,8 @@ pub(crate) fn decide(situation: &Situation) -> Decision {
     let serving = situation.members.iter().find_map(|member| Some(member.places[member.serving_rivals().next()?.0]));
     let targets = serving.into_iter().chain(choices.places()).collect();
     let ending = review(situation, &choices);
-    Decision { choices, targets, ending }
+    let adopted = adopted_place(situation, &choices);
+    Decision { choices, targets, ending, adopted }
 }
 
 impl Decision {
@@ -94,7 +99,7 @@ impl Decision {
             (Some((lead, ending)), _) if lead == id => Course::GiveUp(ending),
             (_, Some((Phase::Arrived, to))) => Course::Join(to),
             (_, Some((_, to))) => Course::Move(to),
-            (_, None) => Course::Remain,
+            (_, None) => self.adopted.and_then(|place| member.region_at(place)).map_or(Course::Remain, Course::Adopt),
         };
         let target = self.targets.iter().filter_map(|place| member.region_at(*place)).find(|region| *region != ACTIVE);
         Ruling { course, choices: self.choices.of(situation, id), target }

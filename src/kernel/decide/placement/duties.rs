@@ -105,6 +105,7 @@ fn with_own_journal(member: &Member, ruling: &Ruling) -> Duties {
             Action::EndRun(Ending::UnitMoves)
         }
         (None, Course::Move(region) | Course::Join(region)) => Action::TakePart(region),
+        (None, Course::Adopt(region)) => Action::Adopt(region),
         (None, Course::Remain) => {
             let remedy = remedy(member, ruling);
             run_in_the_way(member, remedy).map_or(remedy, Action::EndRun)
@@ -141,9 +142,7 @@ fn remedy(member: &Member, ruling: &Ruling) -> Action {
         database => database.takes_writes(),
     };
     let has_rival = member.others().filter(is_primary).any(|id| member.has_clients(id));
-    if let Some(region) = member.others().find(|id| was_moved_to(member, *id, choices)) {
-        Action::Adopt(region)
-    } else if member.is_fenced_by_daemon() && stay.is_affordable() && !has_rival {
+    if member.is_fenced_by_daemon() && stay.is_affordable() && !has_rival {
         Action::LiftFence
     } else if let Some(repair) = repair(member).filter(|_| stay.is_affordable() && !has_rival) {
         repair
@@ -177,40 +176,6 @@ pub(crate) fn has_cheaper_remedy(member: &Member, ruling: &Ruling) -> bool {
         && match duties(member, ruling).action {
             Action::Adopt(_) | Action::LiftFence => true,
             action => Some(action) == repair(member),
-        }
-}
-
-/// True if people have moved the service to this region, and the daemon can follow them.
-fn was_moved_to(member: &Member, id: RegionId, choices: &[Choice]) -> bool {
-    let (active, region) = (member[ACTIVE], member[id]);
-    let has_traffic = member.clients(id) == Clients::AtOther;
-    let is_rival = |other: RegionId| {
-        let is_fuller_too = member[other].data == Data::Fuller && region.data == Data::Fuller;
-        member[other].traffic == Traffic::Here
-            || (member.writes_only_in(other, id) > Writes::WithinRpo && !is_fuller_too)
-    };
-    if member.others().any(|other| other != id && is_rival(other)) {
-        return false;
-    }
-    if active.database == Database::Absent {
-        return has_traffic && !region.fails_clients();
-    }
-    let is_candidate = region.database == Database::Writable
-        && !region.is_partly_promoted
-        && region.standing == Standing::Current
-        && region.data <= Data::Tested;
-    // An operator's fence or demotion has ruled the active region out. The daemon's own has not.
-    let mut rivals = choices.iter().filter(|choice| choice.region != ACTIVE || member.is_fenced_by_daemon());
-    let is_cheapest = rivals.next().is_some_and(|best| best.region == id) && region.lacks <= Writes::WithinRpo;
-    is_candidate
-        && match active.database {
-            Database::Unknown => false,
-            // The clients are there already, so nothing more is given up until the old side rejoins.
-            _ if has_traffic => region.lacks != Writes::BeyondRpo || active.database == Database::Down,
-            Database::Standby if member.clients(id) == Clients::Unobserved => is_cheapest,
-            // In an outage, the failover completes the move, traffic included.
-            Database::Standby | Database::Fenced => is_cheapest && member.outage.is_none(),
-            _ => false,
         }
 }
 
@@ -269,7 +234,11 @@ pub(crate) fn is_rejoin_way_out(member: &Member) -> bool {
 fn support_move(member: &Member, current: Move) -> Action {
     let have_clients_left = match member[ACTIVE].traffic {
         Traffic::Elsewhere => true,
-        Traffic::Unknown => current.kind == MoveKind::Ordered && member[current.to].traffic == Traffic::Here,
+        Traffic::Unknown => {
+            let target = member[current.to];
+            let has_taken_over = member[ACTIVE].database == Database::Fenced && target.extra > Writes::WithinRpo;
+            current.kind == MoveKind::Ordered && (target.traffic == Traffic::Here || has_taken_over)
+        }
         Traffic::Here | Traffic::Unobserved => false,
     };
     if current.awaits_router_check && (current.is_source_lost || have_clients_left) {

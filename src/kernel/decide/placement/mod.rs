@@ -10,6 +10,7 @@
 //! or text. `observe` builds the situation, and `advice` words the choices. `tests/sim/model_check` searches every
 //! history of a small world.
 
+mod adoption;
 pub(crate) mod advice;
 pub(crate) mod amount;
 pub(crate) mod choices;

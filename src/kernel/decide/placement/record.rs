@@ -1,5 +1,6 @@
 //! Carries out the decisions that change only the journal: it adopts what the servers say, or reports a conflict.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
@@ -11,7 +12,7 @@ use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::control::{can_adopt, take_control, unknown_epoch};
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::serving::{Serving, serving};
-use crate::decide::regions::stored::{roles_after_move, store_roles, wake_at};
+use crate::decide::regions::stored::{active_directions, roles_after_move, store_roles, wake_at};
 use crate::decide::sizes::differences::compare_after_move;
 use crate::decide::state::ReportedConflict;
 use crate::event::EngineEffect;
@@ -73,7 +74,7 @@ fn find(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, duties: &Duti
 fn found_elsewhere(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Option<RegionId> {
     let (member, first) = (&assessment.member, assessment.direction(ACTIVE));
     let is_new = member.control == Control::Ours
-        && (member.run, assessment.ruling.course) == (None, Course::Remain)
+        && matches!((member.run, assessment.ruling.course), (None, Course::Remain | Course::Adopt(_)))
         && inputs.ledger.roles.get(first.service()).is_none_or(|roles| roles.moved_at.is_none());
     let serves_alone = |id: &RegionId| {
         member.clients(*id) == Clients::AtOther && member.serves(*id) && !member[*id].is_partly_promoted
@@ -115,6 +116,23 @@ pub(crate) fn record_findings(cx: &mut DecideContext<'_>, now: Now, assessment: 
     }
     cx.decider.scenarios[first.index].differs_since = None;
     record(cx, now, assessment, finding);
+    if matches!((finding, assessment.ruling.course), (Finding::Moved(_), Course::Adopt(_))) {
+        adopt_for_others(cx, now, assessment);
+    }
+}
+
+/// Changes the active region of the other members in the same evaluation.
+fn adopt_for_others(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>) {
+    for service in assessment.unit.ids.keys().filter(|other| *other != assessment.service()) {
+        let directions = active_directions(cx.settings, cx.inputs(), service);
+        if let Some(other) = Assessment::new(Arc::clone(&assessment.unit), directions)
+            && other.name(ACTIVE) == assessment.name(ACTIVE)
+            && let Course::Adopt(region) = other.ruling.course
+        {
+            cx.decider.scenarios[other.direction(ACTIVE).index].differs_since = None;
+            record(cx, now, &other, Finding::Moved(region));
+        }
+    }
 }
 
 fn record(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, finding: Finding) {

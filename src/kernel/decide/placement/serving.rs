@@ -6,7 +6,9 @@ use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::identity::{LostData, lost_data};
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standing::last_move;
-use crate::decide::placement::observe::writers::{has_source_failed_since_promotion, is_source_in_use};
+use crate::decide::placement::observe::writers::{
+    has_source_failed_since_promotion, has_source_fallen_idle, is_source_in_use,
+};
 use crate::decide::regions::stored::Direction;
 use crate::model::Now;
 use crate::model::response::service_roles::PendingReason;
@@ -45,7 +47,11 @@ pub(super) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
                 && other.databases.iter().any(|shared| member.databases.contains(shared))
         });
         return if is_contested || (serves_other_member && is_active_in_use(rival)) {
-            Serving::Probably(ACTIVE)
+            Serving::Probably(if has_source_fallen_idle(inputs, now, assessment.direction(rival)) {
+                rival
+            } else {
+                ACTIVE
+            })
         } else {
             Serving::From(rival)
         };

@@ -248,6 +248,9 @@ impl Monitor {
         {
             return Some(Ok(Duration::ZERO));
         }
+        if target.emptied_at.is_some() {
+            return Some(Err(UnknownLoss::Emptied { standby: pair.standby.clone() }));
+        }
         let unknown =
             || UnknownLoss::OtherHistory { standby: pair.standby.clone(), why: HistoryMismatch::DetachedAtUnknownTime };
         let Some(source) = source.filter(|source| !source.log_history.is_empty()) else {

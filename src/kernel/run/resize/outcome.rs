@@ -77,6 +77,8 @@ fn record_failure(
         sizing.change == AdjustmentKind::Disconnect && run.steps_with(EffectKind::Call).all(|step| run.is_done(step));
     let limit = match sizing.change {
         _ if have_come_back => 1,
+        // Its clients cannot write meanwhile.
+        AdjustmentKind::Disconnect => URGENT_FAILURES,
         change if change.is_deferred() => TOLERATED_FAILURES,
         _ => URGENT_FAILURES,
     };

@@ -24,6 +24,13 @@ pub(crate) fn is_source_in_use(inputs: Inputs<'_>, now: Now, direction: Directio
     })
 }
 
+/// True if the databases in the direction's `to` have gone on taking writes after those in `from` took their last.
+pub(crate) fn has_source_fallen_idle(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    Observed::new(inputs, now, direction).pairs().all(|(source, target)| {
+        source.log_history.last_write().is_some_and(|at| target.log_history.writes_since(at).0 >= STEADY_WRITES)
+    })
+}
+
 fn is_primary(server: &Detector) -> bool {
     server.role() == Some(Role::Primary)
 }
