@@ -3,16 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use kernel::model::StepName;
 use kernel::model::{
     ActionSpec, Aspect, DependencyKind, DependencyLocation, EffectKind, Finding, Health, Plan, PlanName, ProbeName,
     Readiness, RegionName, ScenarioSettings, Step, StepCheck, StepReadiness,
 };
-use kernel::plan::ancestors;
 use kernel::report::readiness::PlanDependency;
 use kernel::report::view::StatusView;
 use providers::registry::touches;
-use providers::sdk::readiness::reachability::NOT_SERVING;
 use providers::sdk::readiness::{ALL_RECORDS_MOVE, SERVICE_RULE};
 
 use super::inputs::ReadinessConfig;
@@ -195,21 +192,4 @@ pub(super) fn guard_findings(status: &StatusView, scenario: &ScenarioSettings) -
     let is_unmeasured = view.predicted_loss.is_none() && !is_in_outage(status, scenario);
     let loss = if is_unmeasured { blocked("data_loss") } else { None };
     backup.into_iter().chain(loss.map(|guard| Finding::unknown(&subject, Aspect::Fresh, &guard.detail))).collect()
-}
-
-/// Drops the finding that a record's target does not serve, if the plan first starts a process. No load balancer need be
-/// in front of it.
-pub(super) fn excuse_stopped_processes(plan: &Plan, steps: &mut [StepReadiness]) {
-    let action = |name: &StepName| plan.step(name)?.work.action();
-    let starts_process = |spec: &ActionSpec| spec.kind.as_str() == "exec.run" && spec.effect == EffectKind::Scale;
-    for step in steps.iter_mut().filter(|step| action(&step.step).is_some_and(|spec| spec.effect == EffectKind::Route))
-    {
-        if let StepCheck::Found(findings) = &mut step.looked
-            && ancestors(plan, &step.step).iter().filter_map(action).any(starts_process)
-        {
-            findings.retain(|finding| {
-                finding.aspect != Aspect::Serves || !finding.verdict.reason().starts_with(NOT_SERVING)
-            });
-        }
-    }
 }

@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 
 use futures::{FutureExt, StreamExt};
 
-use super::applicable::{PlanRole, drop_other_rules, excuse_optional_parts, excuse_stopped_processes, is_in_outage};
+use super::applicable::{PlanRole, drop_other_rules, excuse_optional_parts, is_in_outage};
 use super::certificates::Certificates;
 use super::inputs::ReadinessConfig;
 use super::peer_certificates::PeerCertificates;
 use super::precheck::PlannedRun;
 use super::status_checks::{check_probe, status_findings};
 use super::summary::StatusSummary;
+use super::targets::compare_targets;
 use super::{accepted, dependencies, keys};
 use crate::config::expand::moves_database_record;
 use kernel::model::{
@@ -28,9 +29,8 @@ use kernel::report::view::StatusView;
 use kernel::run::parameters::bind_parameters;
 use providers::aws::iam::simulate;
 use providers::kubernetes::{KubernetesAction, access_review};
-use providers::registry::StepAction;
 use providers::registry::actions::is_regional;
-use providers::registry::touches;
+use providers::registry::{StepAction, touches};
 use providers::sdk::action::autoscaler::would_change_limits;
 use providers::sdk::clients::Clients;
 use providers::sdk::readiness::database::Question;
@@ -100,7 +100,7 @@ impl Evaluator {
         excuse_suspended_controllers(plan, &mut steps);
         drop_other_rules(config, plan, &mut steps);
         excuse_optional_parts(plan, &mut steps);
-        excuse_stopped_processes(plan, &mut steps);
+        compare_targets(config, plan, status, &mut steps);
         let mut scenarios =
             config.scenarios_naming(&plan.name).filter(|scenario| scenario.plan.as_ref() == Some(&plan.name));
         if status.is_some_and(|status| scenarios.any(|scenario| is_in_outage(status, scenario))) {

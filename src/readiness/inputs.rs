@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Instant;
 
 use super::locations::Locator;
@@ -13,7 +14,7 @@ use kernel::model::{
     ServiceName,
 };
 use kernel::plan::layout::Layout;
-use kernel::plan::{home_region, is_pilot_light};
+use kernel::plan::{Parts, home_region, is_pilot_light};
 use providers::registry::{ProbeConfig, Receiver};
 
 /// The plans to check, and the configuration needed to check them.
@@ -55,6 +56,7 @@ pub struct ReadinessConfig {
     pub(crate) pilot_lights: HashMap<PlanName, RegionName>,
     /// The failover plans that would send the clients to the lost region, each with a description.
     pub(super) misrouted: HashMap<PlanName, String>,
+    pub(super) parts: Arc<Parts>,
     pub(crate) loaded_at: Instant,
 }
 
@@ -118,6 +120,7 @@ impl ReadinessConfig {
                 .iter()
                 .filter_map(|scenario| scenario.plan.clone().zip(locator.misrouted_traffic(scenario)))
                 .collect(),
+            parts: Parts::new(&loaded.settings).into(),
             loaded_at: Instant::now(),
             losses: loaded.settings.scenarios.iter().filter_map(loss).collect(),
             scenarios_by_plan,

@@ -22,6 +22,7 @@ pub(crate) mod receivers;
 mod standbys;
 mod status_checks;
 mod summary;
+mod targets;
 
 pub use baseline::{Baseline, BaselineError, baseline_path};
 pub use evaluator::Evaluator;

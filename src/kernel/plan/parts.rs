@@ -42,6 +42,7 @@ pub(crate) struct Process {
     pub(crate) probes: BTreeMap<RegionName, ProbeName>,
     pub(crate) start_step: StepName,
     pub(crate) is_active_only: bool,
+    runs_in_standby: bool,
     /// False if the traffic does not wait for it.
     pub(crate) serves_clients: bool,
 }
@@ -93,6 +94,13 @@ impl Parts {
         parts.names.iter().map(|name| &name.probes).chain(of_processes).flat_map(BTreeMap::values)
     }
 
+    /// Returns a region's probes of the processes that clients need, if all of those should run in a standby too.
+    pub fn warm_processes(&self, service: &ServiceName, region: &RegionName) -> Vec<&ProbeName> {
+        let needed = self.of(service).processes.iter().filter(|process| process.serves_clients);
+        let probes = needed.map(|process| process.probes.get(region).filter(|_| process.runs_in_standby));
+        probes.collect::<Option<_>>().unwrap_or_default()
+    }
+
     /// Returns the probes of all processes, in no order. Only a daemon runs them, and nobody votes on them.
     pub fn process_probes(&self) -> impl Iterator<Item = &ProbeName> {
         self.0.values().flat_map(|parts| &parts.processes).flat_map(|process| process.probes.values())
@@ -127,7 +135,10 @@ impl ServiceParts {
             } else if step.terms.adjustment().is_some()
                 && let Some(probes) = probes_of(step, "start")
             {
+                let mut stops =
+                    switchover.iter().flat_map(|plan| &plan.steps).filter_map(|step| probes_of(step, "stop"));
                 parts.processes.push(Process {
+                    runs_in_standby: stops.all(|stopped| stopped != probes),
                     probes,
                     start_step: step.name.clone(),
                     is_active_only: is_start(step),
