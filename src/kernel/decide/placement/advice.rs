@@ -289,16 +289,13 @@ fn better_target(assessment: &Assessment<'_>, region: RegionId) -> Option<Region
     let (offered, target) = (assessment.ruling.choice(region), assessment.ruling.choice(current.to));
     let may_not_serve = offered.obstacle.is_some() || (region == ACTIVE && current.is_source_lost);
     let loses_more = offered.loss > Writes::WithinRpo && offered.loss >= target.loss;
-    let is_open = member[current.to].fitness == Fitness::Ready
-        && target.stranded.is_none()
-        && match target.obstacle {
-            None | Some(Obstacle::Stuck) => true,
-            // Its writes show that the change has arrived.
-            Some(Obstacle::Router) => {
-                current.stage == MoveStage::Routed && member[current.to].extra == Writes::BeyondRpo
-            }
-            Some(_) => false,
-        };
+    // Its writes show that the clients have arrived, whatever the router says.
+    let has_taken_over = current.stage == MoveStage::Routed
+        && member[current.to].extra == Writes::BeyondRpo
+        && target.obstacle == Some(Obstacle::Router);
+    let is_ready =
+        member[current.to].fitness == Fitness::Ready && matches!(target.obstacle, None | Some(Obstacle::Stuck));
+    let is_open = target.stranded.is_none() && (is_ready || has_taken_over);
     (is_open && (loses_more || (may_not_serve && target.loss <= Writes::WithinRpo))).then_some(current.to)
 }
 

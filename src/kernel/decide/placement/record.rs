@@ -111,6 +111,14 @@ pub(crate) fn record_findings(cx: &mut DecideContext<'_>, now: Now, assessment: 
         cx.effects.extend(requests);
     }
     let due = *cx.decider.scenarios[first.index].differs_since.get_or_insert(now.mono) + duration;
+    let due = match finding {
+        // A primary that has only just returned has yet to show whether it serves.
+        Finding::Conflict(ReportedConflict { conflict: (Conflict::TwoWritable, region), .. }) => {
+            let failed_at = Observed::new(cx.inputs(), now, assessment.direction(region)).target_failed_at();
+            failed_at.map_or(due, |at| due.max(at.min(due) + duration))
+        }
+        _ => due,
+    };
     if now.mono < due {
         return wake_at(cx, first, due);
     }

@@ -26,8 +26,9 @@ pub(crate) fn replica_veto(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSett
     let is_orphan = Direction::named(inputs.settings, inputs, &scenario.name)
         .and_then(|direction| direction.pending(inputs.ledger))
         .is_some_and(|pending| pending.reason == PendingReason::Orphaned);
-    // An orphan with another log hears from its former primary.
-    let follows = |pair| !is_orphan || position(inputs.monitor, pair).is_some();
+    // An orphan hears from its former primary if it has another log, or if that has become a standby.
+    let follows =
+        |pair| !is_orphan || (position(inputs.monitor, pair).is_some() && !may_cascade(inputs, now, scenario, pair));
     let required_down = scenario.when.down_probes();
     let mut pairs = scenario
         .replication
@@ -58,6 +59,14 @@ fn other_region_veto(
         .filter(|pair| pair.primary == target.primary)
         .filter(|pair| position(monitor, pair) > position(monitor, target))
         .find_map(|pair| pair_veto(monitor, now, pair))
+}
+
+/// True if another standby has all that this one has, and hears nothing from the primary.
+fn may_cascade(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, own: &ReplicationPair) -> bool {
+    let (monitor, directions) = (inputs.monitor, active_directions(inputs.settings, inputs, &scenario.service));
+    let pairs = directions.iter().flat_map(|direction| &direction.scenario.replication);
+    let mut others = pairs.filter(|other| other.primary == own.primary && other.standby != own.standby);
+    others.any(|other| position(monitor, other) >= position(monitor, own) && pair_veto(monitor, now, other).is_none())
 }
 
 /// Returns how much of its primary's log a standby has.

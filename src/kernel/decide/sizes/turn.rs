@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
+use crate::decide::policy::plan_duration;
 use crate::decide::sizes::region::{RegionRole, RegionState};
 use crate::model::AdjustmentKind::{Disconnect, Grow, Promote, Rejoin, Release, Shrink, Start, Stop};
 use crate::model::{Adjustment, MonoTime, Now, PendingResize, ServiceName, Truth};
@@ -31,9 +32,32 @@ pub(crate) enum Turn {
     Obsolete,
 }
 
-pub(crate) fn turn(inputs: Inputs<'_>, service: &ServiceName, sizing: &Adjustment, region: &RegionState) -> Turn {
+pub(crate) fn turn(
+    inputs: Inputs<'_>,
+    now: Now,
+    service: &ServiceName,
+    sizing: &Adjustment,
+    region: &RegionState,
+) -> Turn {
+    let routed_return = inputs
+        .ledger
+        .active_run_of(service)
+        .filter(|run| sizing.change == Disconnect && run.is_reinstatement() && run.has_routed());
+    let return_due = routed_return.map(|run| {
+        now.mono_of(run.started)
+            + plan_duration(inputs.ledger, &run.plan)
+            + longest_ttl(&run.plan, inputs.decider.record_ttl)
+    });
     match by_placement(sizing, region) {
         Turn::Obsolete => Turn::Obsolete,
+        // A silent router keeps a return from ending, although the name has long been set right.
+        Turn::Allowed if return_due.is_some() => {
+            if Some(now.mono) < return_due {
+                Turn::Unknown
+            } else {
+                Turn::Allowed
+            }
+        }
         _ if awaits_run(inputs, service, sizing, region) || awaits_other_resize(inputs, service, sizing) => Turn::Held,
         turn => turn,
     }

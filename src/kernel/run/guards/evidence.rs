@@ -99,7 +99,7 @@ fn check_evidence(
         || MissingEvidence::NoSuccessor { serving: direction.pair.from.clone(), former: direction.pair.to.clone() };
     if let Some(sizing) = run.resize() {
         return match observe_region(inputs, now, direction.service(), &sizing.region) {
-            Some(region) if turn(inputs, direction.service(), &sizing, &region) == Turn::Allowed => Ok(()),
+            Some(region) if turn(inputs, now, direction.service(), &sizing, &region) == Turn::Allowed => Ok(()),
             _ => Err(no_evidence()),
         };
     }

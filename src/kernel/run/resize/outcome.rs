@@ -60,6 +60,12 @@ pub(crate) fn record_resize(cx: &mut RunContext<'_>, now: Now, id: &RunId) {
     }
 }
 
+/// True if the run has ended the sessions of a former primary, or has only looked for clients there.
+pub(super) fn has_disconnected(run: &RunLedger) -> bool {
+    run.resize().is_some_and(|sizing| sizing.change == AdjustmentKind::Disconnect)
+        && run.steps_with(EffectKind::Call).all(|step| run.is_done(step))
+}
+
 fn record_failure(
     cx: &mut RunContext<'_>,
     now: Now,
@@ -73,12 +79,10 @@ fn record_failure(
     let is_region_up = cx.journal.run(id).has_changes()
         || observe_region(cx.inputs(), now, service, &sizing.region).is_some_and(|region| region.up_since.is_some());
     let run = cx.journal.run(id);
-    let have_come_back =
-        sizing.change == AdjustmentKind::Disconnect && run.steps_with(EffectKind::Call).all(|step| run.is_done(step));
+    let have_come_back = has_disconnected(run);
     let limit = match sizing.change {
-        _ if have_come_back => 1,
-        // Its clients cannot write meanwhile.
-        AdjustmentKind::Disconnect => URGENT_FAILURES,
+        // Clients that stay there cannot write.
+        AdjustmentKind::Disconnect => 1,
         change if change.is_deferred() => TOLERATED_FAILURES,
         _ => URGENT_FAILURES,
     };

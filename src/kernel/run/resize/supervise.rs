@@ -19,6 +19,7 @@ use crate::plan::moves::effect;
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
 use crate::run::placement::reprotect::admit_beside;
+use crate::run::resize::outcome::has_disconnected;
 use crate::run::runs::Runs;
 use crate::run::start::{NewRun, start_plan};
 use crate::run::steps::optional::{awaited_user, awaits_part};
@@ -50,7 +51,7 @@ pub(crate) fn supervise_resizes(cx: &mut RunContext<'_>, now: Now) {
 /// Returns the time at which the resize must be looked at again without an event.
 fn supervise(cx: &mut RunContext<'_>, now: Now, service: &ServiceName, mut resize: PendingResize) -> Option<MonoTime> {
     let region = observe_region(cx.inputs(), now, service, &resize.sizing.region);
-    let turn = region.as_ref().map_or(Turn::Obsolete, |region| turn(cx.inputs(), service, &resize.sizing, region));
+    let turn = region.as_ref().map_or(Turn::Obsolete, |region| turn(cx.inputs(), now, service, &resize.sizing, region));
     if let Some(run) = cx.journal.ledger().active_run_of(&resize.sizing.run_key(service)) {
         if matches!(turn, Turn::Held | Turn::Obsolete) && run.abort.is_none() {
             let cause = AbortCause::Superseded { reason: AbortReason::PlacementChanged { service }.to_string() };
@@ -125,7 +126,9 @@ fn derive_plan(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, resize
     let mut plan = bind_load(inputs, now, scenario, Share::Serving, configured)
         .or_else(|| configured.bind(&Arguments::new()).ok())?;
     remove_steps(&mut plan, |step| !step.terms.is_part_of(&resize.sizing));
-    if resize.sizing.change == AdjustmentKind::Disconnect && resize.has_paged {
+    let lane = resize.sizing.run_key(&scenario.service);
+    let last_attempt = || inputs.ledger.runs.newest(None).find(|run| run.service == lane);
+    if resize.has_paged && last_attempt().is_some_and(|run| has_disconnected(&run)) {
         // Clients that have come back would do so again, and those who mean to read there would be disturbed each time.
         remove_steps(&mut plan, |step| effect(step) == Some(EffectKind::Call));
     }
@@ -134,7 +137,7 @@ fn derive_plan(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, resize
         step.on_error = OnError::Continue;
         step.terms.post_recovery = false;
     }
-    plan.name = resize.sizing.run_key(&scenario.service).as_str().into();
+    plan.name = lane.as_str().into();
     plan.point_of_no_return = None;
     (!plan.steps.is_empty()).then_some(plan)
 }

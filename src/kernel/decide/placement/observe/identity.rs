@@ -8,6 +8,7 @@ use crate::decide::placement::observe::servers::{Observed, is_empty};
 use crate::decide::regions::stored::Direction;
 use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::{UnknownLoss, has_lost_log_of, same_cluster, was_replaced_beside};
+use crate::detect::replication::setback::SetbackKind;
 use crate::model::response::service_roles::PendingReason;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{Importance, Now, Role};
@@ -68,7 +69,7 @@ pub(crate) fn track_fuller_copy(cx: &mut DecideContext<'_>, now: Now, direction:
     let (inputs, region) = (cx.inputs(), &direction.pair.to);
     let observed = Observed::new(inputs, now, direction);
     let (is_recorded, follows) = (is_fuller_copy(inputs, direction), observed.target_follows());
-    if is_recorded && follows {
+    if is_recorded && (follows || observed.targets().all(is_empty)) {
         direction.update_roles(cx, now, |roles| {
             roles.fuller_copies.remove(region);
         });
@@ -124,7 +125,8 @@ fn sources_with_lost_data<'a>(inputs: Inputs<'a>, now: Now, direction: Direction
             Some(identities) if is_among(source, identities) || is_among(target, identities) => {
                 !is_among(source, identities)
             }
-            // A newly made server holds no epoch.
+            _ if target.setback.as_ref().is_some_and(|setback| setback.kind == SetbackKind::Replaced) => false,
+            // A newly made server holds no epoch, until it is fenced.
             _ => target.role() == Some(Role::Replica) || target.epoch() > source.epoch(),
         };
         let has_lost_log = is_copy && same_cluster(source, target) && has_lost_log_of(source, target);

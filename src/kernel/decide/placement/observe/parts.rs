@@ -7,7 +7,7 @@ use crate::decide::policy::effective_mode;
 use crate::decide::regions::stored::{Direction, last_run_end};
 use crate::journal::state::run::RunLedger;
 use crate::model::AdjustmentKind::{Grow, Start, Stop};
-use crate::model::{Adjustment, Health, Mode, MonoTime, Now, RegionName, ServiceName, Symptom, Truth};
+use crate::model::{Adjustment, Health, Mode, MonoTime, Now, Purpose, RegionName, ServiceName, Symptom, Truth};
 use crate::plan::fall_budget;
 use crate::plan::parts::{AsStandby, Process, stops_application};
 
@@ -71,6 +71,11 @@ pub(super) fn repair(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>],
         return Some(Repair { part: StrayPart::DatabaseName, is_automatic: is_auto });
     }
     let stopped = stopped_processes(inputs, now, directions);
+    // A hold shows that the machines have restarted again, so an earlier start counts no longer.
+    let mut recent =
+        inputs.ledger.runs.newest(None).take_while(|run| !stopped.is_empty() && now.mono_of(run.started) > since);
+    let lift = recent.find(|run| run.purpose == Purpose::LiftFence && run.service == *service);
+    let since = lift.map_or(since, |run| now.mono_of(run.started));
     let was_tried = |process: &&Process| {
         last_run_end(inputs, now, &start_of(process, &first.pair.from).run_key(service)) > Some(since)
     };

@@ -25,7 +25,7 @@ use crate::model::{
     StopReason, Truth, WallTime, Work,
 };
 use crate::plan::router_check::is_router_check;
-use crate::plan::ttl_of_step;
+use crate::plan::{longest_ttl, ttl_of_step};
 
 /// Minimum time that trouble must last. The service's `confirm_for` applies if it is longer.
 const MIN_PATIENCE: Duration = Duration::from_secs(5);
@@ -225,14 +225,17 @@ impl<'a> Watch<'a> {
     /// leads to the old region long afterwards.
     fn is_route_unapplied(self) -> bool {
         let (run, pair) = (self.run, self.direction.pair);
-        let has_unsent_route = run
-            .steps_with(EffectKind::Route)
-            .any(|route| run.steps[route].attempts == 0 && !run.steps[route].is_finished());
-        if has_unsent_route && self.observed().names().is_kept_by_pool(&pair.from) {
-            return true;
+        let age = |step: StepIndex| run.steps[step].changed.map(|at| self.now.wall.since(at));
+        let is_unsent = |route: StepIndex| run.steps[route].attempts == 0 && !run.steps[route].is_finished();
+        let has_left_caches = |route: StepIndex| {
+            run.is_done(route)
+                && age(route) > Some(longest_ttl(&run.plan, self.inputs.decider.record_ttl) + MIN_PATIENCE_WITH_CALL)
+        };
+        if run.steps_with(EffectKind::Route).any(is_unsent) && run.steps_with(EffectKind::Route).any(has_left_caches) {
+            return self.observed().names().is_kept_by_pool(&pair.from);
         }
         let mut open = self.open_steps().filter(|step| run.steps_with(EffectKind::Route).any(|route| route == *step));
-        open.any(|step| self.open_for(step) >= overrun_time(self.inputs, run, step))
+        open.any(|step| age(step) >= Some(overrun_time(self.inputs, run, step)))
             && self.observed().traffic(&pair.from) == Traffic::Here
             && self.observed().traffic(&pair.to) == Traffic::Elsewhere
     }

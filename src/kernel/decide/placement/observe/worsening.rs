@@ -28,7 +28,9 @@ fn awaits_person(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, inciden
     is_refused(inputs.ledger, incident)
         || incident.is_asked_despite_restraint()
         || match &incident.policy_decision {
-            Some(PolicyDecision::Hold(Hold::AlreadyRun { .. } | Hold::LowerLayersFirst { .. })) => true,
+            Some(PolicyDecision::Hold(
+                Hold::AlreadyRun { .. } | Hold::LowerLayersFirst { .. } | Hold::StartupGrace { .. },
+            )) => true,
             Some(PolicyDecision::Hold(Hold::RunActive { run })) => {
                 inputs.ledger.runs.get(run).is_some_and(RunLedger::is_reprotect_by_operator)
             }
