@@ -290,7 +290,7 @@ fn better_target(assessment: &Assessment<'_>, region: RegionId) -> Option<Region
     let may_not_serve = offered.obstacle.is_some() || (region == ACTIVE && current.is_source_lost);
     let loses_more = offered.loss > Writes::WithinRpo && offered.loss >= target.loss;
     // Its writes show that the clients have arrived, whatever the router says.
-    let has_taken_over = current.stage == MoveStage::Routed
+    let has_taken_over = current.stage >= MoveStage::Promoted
         && member[current.to].extra == Writes::BeyondRpo
         && target.obstacle == Some(Obstacle::Router);
     let is_ready =

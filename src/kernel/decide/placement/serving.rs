@@ -56,6 +56,15 @@ pub(super) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
             Serving::From(rival)
         };
     }
+    // A restart leaves the primary that people have made read-only, with all that its clients have written.
+    let has_paused = |id: &RegionId| {
+        let region = member[*id];
+        (region.database, region.standing, region.extra) == (Database::Fenced, Standing::Current, Writes::BeyondRpo)
+            && member.clients(*id) == Clients::AtOther
+    };
+    if let Some(rival) = member.others().find(has_paused) {
+        return Serving::Probably(rival);
+    }
     if member.outage.is_some() || !is_primary(&ACTIVE) || member[ACTIVE].traffic == Traffic::Elsewhere {
         return Serving::Nowhere;
     }

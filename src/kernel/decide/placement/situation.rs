@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::decide::placement::member::{ACTIVE, Database, DatabaseId, Member, Place, RegionId};
+use crate::decide::placement::member::{ACTIVE, Clients, Database, DatabaseId, Member, Place, RegionId};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Situation {
@@ -53,7 +53,10 @@ impl Situation {
         let without = self.members.iter().filter(|member| !has_database(member));
         let lost: BTreeSet<&DatabaseId> = without.flat_map(|member| &member.databases).collect();
         let works = |member: &Member| {
-            member.outage.is_none() && has_database(member) && member.databases.iter().all(|own| !lost.contains(own))
+            member.outage.is_none()
+                && member.others().all(|id| member.clients(id) != Clients::AtOther)
+                && has_database(member)
+                && member.databases.iter().all(|own| !lost.contains(own))
         };
         self.members.iter().map(works).collect()
     }

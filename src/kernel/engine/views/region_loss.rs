@@ -8,6 +8,7 @@ use std::sync::Arc;
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{NotAdmitted, Occasion, Request, admit};
 use crate::decide::guards::choice::objection_hold;
+use crate::decide::guards::target::data_loss_hold;
 use crate::decide::placement::advice::conflict_report;
 use crate::decide::placement::decided::{DecidedUnit, UnitKey};
 use crate::decide::placement::duties::{Action, Upkeep};
@@ -98,7 +99,17 @@ impl<'a> RegionLoss<'a> {
         if after_loss[region].fitness == Fitness::ApplicationFails {
             return unprotected(Reason::BackupDown, &ProtectionGap::ApplicationFails { region: &direction.pair.to });
         }
-        match objection_hold(inputs, now, &assessment, direction, None) {
+        // The failover goes to the decision's target, which may be a fuller copy that only a person can choose.
+        let of_target = || {
+            let target = assessment
+                .ruling
+                .target
+                .filter(|target| *target != region && !assessment.ruling.choice(*target).is_affordable())?;
+            let chosen = assessment.direction(target);
+            data_loss_hold(inputs.monitor, chosen.scenario, now.mono, None)
+                .or_else(|| objection_hold(inputs, now, &assessment, chosen, None))
+        };
+        match objection_hold(inputs, now, &assessment, direction, None).or_else(of_target) {
             Some(Hold::Vetoed { condition }) if assessment.member.router == Router::LeadsElsewhere => {
                 unprotected(Reason::PlanNotReady, &condition)
             }

@@ -2,7 +2,7 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Occasion, Request, admit};
-use crate::decide::placement::member::Database;
+use crate::decide::placement::member::{Database, Traffic};
 use crate::decide::placement::observe::run::arrived_member;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::policy::effective_mode;
@@ -12,15 +12,18 @@ use crate::decide::sizes::differences::compare_after_move;
 use crate::journal::state::run::RunLedger;
 use crate::model::response::service_roles::SharedMove;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{Arguments, Importance, Mode, Now, Plan, Purpose, Requester, RunId, RunKind, ServiceRoles};
+use crate::model::{
+    Arguments, EffectKind, Importance, Mode, Now, Plan, Purpose, Requester, RunId, RunKind, ServiceRoles,
+};
 use crate::plan::application::grow_beside_promotion;
 use crate::run::context::RunContext;
+use crate::run::placement::reinstate::Reinstatement;
 use crate::run::start::{NewRun, bind_plan, start_plan};
 use crate::wording::ServiceFact;
 
 /// Starts the service's own part of the move along this direction: its compute, its steps and its traffic.
 pub(crate) fn take_part(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>) {
-    let Some(lead) = direction.awaited_move(cx.inputs()) else { return join_unit(cx, now, direction) };
+    let Some(lead) = direction.awaited_move(cx.inputs()) else { return catch_up_with_unit(cx, now, direction) };
     let lead_id = lead.id.clone();
     // The lead's promotion is taken on trust, so one that is over must still be in effect.
     let has_same_database = !cx.decider.units().shares_only_traffic(&lead.service, direction.service());
@@ -53,6 +56,24 @@ pub(crate) fn take_part(cx: &mut RunContext<'_>, now: Now, direction: Direction<
             admitted,
             NewRun { scenario: direction.scenario, incident: incident.as_ref(), purpose, plan, kind },
         );
+    }
+}
+
+/// Joins the unit. If the service's own move was given up, its names still lead to the lost primary. They leave too,
+/// or that server would have clients when it returns, and could not be fenced.
+fn catch_up_with_unit(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>) {
+    let (inputs, observed) = (cx.inputs(), Observed::new(cx.inputs(), now, direction));
+    let is_name_left = direction.was_tried(inputs, &[direction])
+        && observed.source() == Database::Down
+        && observed.traffic(&direction.pair.from) == Traffic::Here;
+    join_unit(cx, now, direction);
+    let inputs = cx.inputs();
+    if is_name_left
+        && let Some(back) = direction.reversed(cx.settings, inputs).filter(|back| back.is_active(inputs.ledger))
+        && let Ok(admitted) = admit(inputs, now, Request::new(Occasion::UnitMoves, back.scenario))
+        && let Some(run) = Reinstatement::only(EffectKind::Route, inputs, now, back)
+    {
+        run.start(cx, now, admitted, Purpose::RestoreTraffic);
     }
 }
 

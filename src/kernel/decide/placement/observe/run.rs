@@ -301,6 +301,12 @@ impl<'a> Watch<'a> {
             StepState::Applied(Applied::Accepted { .. }) => false,
             StepState::Parked { .. } => run.guard_stop(*step).is_none(),
             StepState::Applied(_) => true,
+            // It only waits for the change that its lead has made.
+            _ if run.steps[*step].attempts == 0
+                && self.inputs.ledger.lead_of(run).is_some_and(|lead| lead.has_routed() && lead.ended.is_none()) =>
+            {
+                false
+            }
             _ => run.steps[*step].attempts > 1 || self.observed().names().is_routing_unavailable(),
         };
         let calls_router = |step: &StepIndex| {
