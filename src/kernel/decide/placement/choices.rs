@@ -94,9 +94,10 @@ struct Order {
     hindrance: Hindrance,
     /// One fuller copy counts, unless another member has no true copy there.
     data: Data,
+    exceeds_rpo: bool,
+    left_down: usize,
     /// Beyond the RPO, the exact amount matters more than what follows.
     excess: (Writes, Option<usize>),
-    left_down: usize,
     loss: Writes,
     standing: Standing,
     was_tried: bool,
@@ -167,6 +168,7 @@ fn candidate(situation: &Situation, working: &[bool], rank: usize) -> Option<Can
     let order = Order {
         hindrance,
         data: regions().filter(has_other_data).map(|region| region.data).max().unwrap_or(Data::Service),
+        exceeds_rpo: loss > Writes::WithinRpo,
         excess: (loss.max(Writes::WithinRpo), (loss == Writes::BeyondRpo).then_some(rank)),
         left_down: situation.ids().filter(|id| hindrance_of(*id) != Hindrance::None).count(),
         loss,

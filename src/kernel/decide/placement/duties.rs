@@ -77,6 +77,9 @@ pub(crate) enum Conflict {
 pub(crate) fn duties(member: &Member, ruling: &Ruling) -> Duties {
     let (action, conflict) = match member.control {
         Control::Ours => return with_own_journal(member, ruling),
+        Control::OtherDaemon if is_move_needless(member) => {
+            (Action::EndRun(Ending::BetterChoice(ACTIVE)), Some(Conflict::OtherDaemon))
+        }
         Control::OtherDaemon => (Action::Wait, Some(Conflict::OtherDaemon)),
         Control::UnknownEpoch => match agreed_region(member) {
             Some(ACTIVE) => (Action::AdoptEpochs, None),
@@ -86,6 +89,17 @@ pub(crate) fn duties(member: &Member, ruling: &Ruling) -> Duties {
     };
     let action = if action == Action::Wait && has_refusal_lapsed(member) { Action::AskAgain } else { action };
     Duties { action, upkeep: Vec::new(), conflict: conflict.map(|conflict| (conflict, ACTIVE)) }
+}
+
+/// True if the service serves, and its failover has stopped before the fence.
+fn is_move_needless(member: &Member) -> bool {
+    member.serves(ACTIVE)
+        && member.current_move().is_some_and(|current| {
+            current.kind != MoveKind::Planned
+                && current.pace != Pace::Advancing
+                && current.stage == MoveStage::Preparing
+                && !current.is_ending
+        })
 }
 
 fn has_refusal_lapsed(member: &Member) -> bool {
@@ -192,10 +206,13 @@ fn is_traffic_astray(member: &Member) -> bool {
 /// that are down.
 fn is_better_than_nothing(member: &Member, stay: Choice, choices: &[Choice]) -> bool {
     let mut destinations = member.others().filter(|id| member[*id].traffic == Traffic::Here);
+    // A return that has begun is not given up for a choice that loses writes.
+    let is_returning = matches!(member.run, Some(Run::Reinstate { .. }));
+    let is_better = |choice: &Choice| if is_returning { choice.is_affordable() } else { choice.obstacle.is_none() };
     (stay.obstacle, stay.loss) == (Some(Obstacle::Application), Writes::None)
         && is_traffic_astray(member)
         && destinations.all(|id| !member[id].database.answers())
-        && choices.iter().all(|choice| choice.obstacle.is_some())
+        && !choices.iter().any(is_better)
 }
 
 /// Returns the reason to end a run that would delay the remedy.

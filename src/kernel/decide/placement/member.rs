@@ -343,7 +343,7 @@ impl Region {
                 self.application == Application::Down && (self.fitness != Fitness::Ready || self.awaits_rejoin)
             }
             // A provider's API may be lost with its region.
-            Database::Unknown => self.application == Application::Down && self.standing == Standing::Replaced,
+            Database::Unknown => self.application == Application::Down,
             Database::Writable | Database::WritableStandby | Database::Unspecified => false,
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::decide::guards::admit::{Occasion, Request, admit};
 use crate::decide::placement::choices::Obstacle;
 use crate::decide::placement::decision::Ending;
-use crate::decide::placement::member::{ACTIVE, Database, MoveKind, MoveStage, Pace, RegionId};
+use crate::decide::placement::member::{ACTIVE, Control, Database, MoveKind, MoveStage, Pace, RegionId};
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::run::arrived_member;
 use crate::decide::policy::effective_mode;
@@ -119,6 +119,7 @@ fn should_undo(assessment: &Assessment<'_>, run: &RunLedger, ending: Ending) -> 
     };
     let is_planned = current.kind == MoveKind::Planned;
     run.can_be_undone()
+        && member.control == Control::Ours
         && match ending {
             // The decision lifts the fence if that server returns.
             Ending::SourceIsLost if current.pace == Pace::SourceLost => false,

@@ -68,7 +68,9 @@ fn catch_up_with_unit(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_
         && observed.traffic(&direction.pair.from) == Traffic::Here;
     join_unit(cx, now, direction);
     let inputs = cx.inputs();
+    // In mode `auto`, the decision does that by itself, unless a move to a third region is quicker.
     if is_name_left
+        && effective_mode(inputs.settings, inputs.ledger, direction.scenario) != Mode::Auto
         && let Some(back) = direction.reversed(cx.settings, inputs).filter(|back| back.is_active(inputs.ledger))
         && let Ok(admitted) = admit(inputs, now, Request::new(Occasion::UnitMoves, back.scenario))
         && let Some(run) = Reinstatement::only(EffectKind::Route, inputs, now, back)

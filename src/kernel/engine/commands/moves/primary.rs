@@ -190,7 +190,10 @@ pub(crate) fn check_order(
     let run = inputs.ledger.active_run_of(service);
     let is_on_its_way = member.current_move().zip(run).is_some_and(|(current, run)| {
         let is_failover = matches!(current.kind, MoveKind::Failover | MoveKind::Ordered);
+        // A target that has restarted since needs its promotion again.
+        let is_held = member[region].database == Database::Fenced && run.promotions().all(|step| run.is_done(step));
         current.to == region
+            && !is_held
             && current.pace == Pace::Advancing
             && (is_failover || current.stage >= MoveStage::Promoted)
             && run.abort.is_none()
