@@ -154,7 +154,7 @@ fn remedy(cx: GuardContext<'_>, id: &IncidentId, reason: &Hold) -> Option<Vec<Su
             let rejoin = suggest_rejoin(inputs, now, &scenario.service);
             Some(rejoin.into_iter().chain([lasting_remedy(cx, id, reason)?]).collect())
         }
-        Hold::AlreadyRun { .. } if page_key(inputs, now, scenario, reason) == REJOIN_FIRST => {
+        Hold::AlreadyRun { .. } if needs_rejoin(inputs, now, scenario, reason) => {
             Some(vec![suggest_rejoin(inputs, now, &scenario.service)?])
         }
         _ => Some(vec![lasting_remedy(cx, id, reason)?]),
@@ -292,10 +292,10 @@ pub(crate) fn announce(
                 return None;
             }
             warn_of_rpo(cx, now, index, id, reason);
-            let key = page_key(cx.inputs(), now, scenario, reason);
+            let needs_rejoin = needs_rejoin(cx.inputs(), now, scenario, reason);
+            let key = if needs_rejoin { REJOIN_FIRST } else { reason.name() };
             let is_new = !cx.notifier.scenario(index).reasons.contains(key);
-            let pages =
-                || reason.pages() || key == REJOIN_FIRST || is_move_possible_again(cx.inputs(), now, scenario, reason);
+            let pages = || reason.pages() || needs_rejoin || is_move_possible_again(cx.inputs(), now, scenario, reason);
             if is_new && pages() && needs_operator(cx.inputs(), now, index, scenario, id, reason) {
                 let acts = effective_mode(cx.settings, cx.journal.ledger(), scenario) != Mode::AlertOnly;
                 let guard_cx = GuardContext { inputs: cx.inputs(), now, scenario, incident: None };
@@ -338,9 +338,9 @@ fn is_move_possible_again(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSetti
         && (is_standby_back || outage.is_late)
 }
 
-/// Returns the key under which a hold pages once. A page that advises to accept a loss is outdated as soon as the
+/// True if a reprotect would end the hold. A page that advises to accept a loss is outdated as soon as the
 /// database returns and can pass its writes on.
-fn page_key(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, reason: &Hold) -> &'static str {
+fn needs_rejoin(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, reason: &Hold) -> bool {
     let lacks_standby = match reason {
         Hold::LagUnknown { .. } | Hold::LagAboveRpo { .. } => true,
         Hold::AlreadyRun { run, left: false } => {
@@ -348,7 +348,7 @@ fn page_key(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, reason: &
         }
         _ => false,
     };
-    if lacks_standby && suggest_rejoin(inputs, now, &scenario.service).is_some() { REJOIN_FIRST } else { reason.name() }
+    lacks_standby && suggest_rejoin(inputs, now, &scenario.service).is_some()
 }
 
 /// False for a hold that ends by itself after a restart or a stall, or that delays nothing.

@@ -5,11 +5,10 @@ use crate::decide::placement::member::{ACTIVE, Clients, Data, Database, RegionId
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::identity::{LostData, lost_data};
 use crate::decide::placement::observe::servers::Observed;
-use crate::decide::placement::observe::standing::last_move;
 use crate::decide::placement::observe::writers::{
     has_source_failed_since_promotion, has_source_fallen_idle, is_source_in_use,
 };
-use crate::decide::regions::stored::Direction;
+use crate::decide::regions::stored::{Direction, last_move};
 use crate::model::Now;
 use crate::model::response::service_roles::PendingReason;
 

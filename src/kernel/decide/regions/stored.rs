@@ -364,3 +364,8 @@ pub(crate) fn only_lost_standby<'a>(
     let mut others = placement(settings, service)?.regions.iter().filter(|region| **region != roles.active);
     others.next().filter(|first| is_left(first) && others.all(is_left))
 }
+
+/// Returns the run that has moved the direction's service to its active region.
+pub(crate) fn last_move<'a>(inputs: Inputs<'a>, direction: Direction<'_>) -> Option<&'a RunLedger> {
+    inputs.ledger.runs.get(inputs.ledger.roles.get(direction.service())?.moved_by.as_ref()?)
+}

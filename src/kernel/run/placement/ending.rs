@@ -7,7 +7,7 @@ use crate::decide::placement::choices::Obstacle;
 use crate::decide::placement::decision::Ending;
 use crate::decide::placement::member::{ACTIVE, Control, Database, MoveKind, MoveStage, Pace, RegionId};
 use crate::decide::placement::observe::Assessment;
-use crate::decide::placement::observe::run::arrived_member;
+use crate::decide::placement::observe::progress::arrived_member;
 use crate::decide::policy::effective_mode;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;

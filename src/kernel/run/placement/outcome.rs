@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::decide::context::Inputs;
 use crate::decide::placement::member::Database;
 use crate::decide::placement::observe::fences::{has_fenced_source, is_source_cut_off};
-use crate::decide::placement::observe::run::arrived_member;
+use crate::decide::placement::observe::progress::arrived_member;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standby::{MAX_ATTEMPTS, may_reprotect};
 use crate::decide::policy::{plan_duration, time_to_decide};

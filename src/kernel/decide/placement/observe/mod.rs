@@ -14,7 +14,7 @@ mod region;
 pub(crate) mod run;
 pub(crate) mod servers;
 pub(crate) mod standby;
-pub(super) mod standing;
+mod standing;
 pub(crate) mod worsening;
 pub(crate) mod writers;
 mod writes;

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::placement::member::Traffic;
-use crate::decide::placement::observe::standing::last_move;
-use crate::decide::regions::stored::Direction;
+use crate::decide::regions::stored::{Direction, last_move};
 use crate::detect::detector::Detector;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{CauseKind, Health, MonoTime, Now, ProbeName, RegionName, Role};

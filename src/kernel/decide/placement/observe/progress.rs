@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use crate::decide::context::Inputs;
 use crate::decide::placement::decided::{Progress, UnitKey};
+use crate::decide::placement::observe::servers::Observed;
 use crate::decide::regions::stored::Direction;
-use crate::model::Now;
+use crate::model::{Now, ServiceName, ServiceRoles};
 
 /// Returns `None` if the service of this active direction shares nothing.
 pub(crate) fn unit_key(inputs: Inputs<'_>, direction: Direction<'_>) -> Option<UnitKey> {
@@ -16,4 +17,28 @@ pub(crate) fn unit_key(inputs: Inputs<'_>, direction: Direction<'_>) -> Option<U
 pub(super) fn progress(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Arc<Progress> {
     let Some(unit) = unit_key(inputs, direction) else { return Arc::default() };
     inputs.decider.decided.borrow_mut().progress(now.mono, inputs.ledger.seq, (unit, direction.pair.to.clone()))
+}
+
+/// Returns the roles of a member whose run has moved this service's databases to the direction's `to`, where they were
+/// last seen as primaries. The service has been left behind, or was added since.
+pub(crate) fn arrived_member<'a>(inputs: Inputs<'a>, now: Now, direction: Direction<'_>) -> Option<&'a ServiceRoles> {
+    let (units, roles, service) = (inputs.decider.units(), &inputs.ledger.roles, direction.service());
+    if units.group_of(service).is_empty()
+        || direction.pending(inputs.ledger).is_some_and(|pending| pending.is_stale)
+        || !Observed::new(inputs, now, direction).was_target_primary()
+    {
+        return None;
+    }
+    let moved_at = roles.get(service).and_then(|own| own.moved_at);
+    let has_arrived = |other: &&ServiceName| {
+        roles.get(*other).is_some_and(|roles| roles.active == direction.pair.to && roles.moved_by.is_some())
+    };
+    let progress = progress(inputs, now, direction);
+    let arrived =
+        progress.arrived.get_or_init(|| units.group_of(service).iter().filter(has_arrived).cloned().collect());
+    arrived
+        .iter()
+        .filter(|other| units.covers(other, service))
+        .filter_map(|other| roles.get(other))
+        .find(|roles| roles.moved_at > moved_at)
 }

@@ -7,13 +7,12 @@ use crate::decide::guards::target::data_loss_hold;
 use crate::decide::placement::member::{Move, MoveKind, MoveStage, Pace, RegionId, Router, Run, Traffic};
 use crate::decide::placement::observe::fault::MIN_SWITCHOVER_TIME;
 use crate::decide::placement::observe::fences::has_source_died;
-use crate::decide::placement::observe::progress::progress;
+use crate::decide::placement::observe::progress::{arrived_member, progress};
 use crate::decide::placement::observe::servers::Observed;
-use crate::decide::placement::observe::standing::last_move;
 use crate::decide::placement::situation::{MemberId, Phase};
 use crate::decide::policy::{decide_by, plan_duration};
 use crate::decide::regions::parts::scenario_of_run;
-use crate::decide::regions::stored::{Direction, last_run_end};
+use crate::decide::regions::stored::{Direction, last_move, last_run_end};
 use crate::decide::replication::returned::has_returned_during;
 use crate::detect::detector::Detector;
 use crate::journal::state::run::{RunLedger, StepState};
@@ -21,8 +20,8 @@ use crate::model::indexes::StepIndex;
 use crate::model::response::service_roles::PendingRegion;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{
-    AdjustmentKind, Applied, EffectKind, Gate, GuardStop, Now, ProbeName, Purpose, ServiceName, ServiceRoles, StepEnd,
-    StopReason, Truth, WallTime, Work,
+    AdjustmentKind, Applied, EffectKind, Gate, GuardStop, Now, ProbeName, Purpose, StepEnd, StopReason, Truth,
+    WallTime, Work,
 };
 use crate::plan::router_check::is_router_check;
 use crate::plan::{longest_ttl, ttl_of_step};
@@ -86,30 +85,6 @@ pub(super) fn move_phase(
     let earlier = run.incident.iter().flat_map(|id| inputs.ledger.runs_of(id)).filter(|run| run.is_superseded());
     let is_open = inputs.ledger.lead_of(run).is_none() && earlier.count() < MAX_SUPERSEDED;
     Some(if is_open { Phase::Open(id) } else { Phase::Final })
-}
-
-/// Returns the roles of a member whose run has moved this service's databases to the direction's `to`, where they were
-/// last seen as primaries. The service has been left behind, or was added since.
-pub(crate) fn arrived_member<'a>(inputs: Inputs<'a>, now: Now, direction: Direction<'_>) -> Option<&'a ServiceRoles> {
-    let (units, roles, service) = (inputs.decider.units(), &inputs.ledger.roles, direction.service());
-    if units.group_of(service).is_empty()
-        || direction.pending(inputs.ledger).is_some_and(|pending| pending.is_stale)
-        || !Observed::new(inputs, now, direction).was_target_primary()
-    {
-        return None;
-    }
-    let moved_at = roles.get(service).and_then(|own| own.moved_at);
-    let has_arrived = |other: &&ServiceName| {
-        roles.get(*other).is_some_and(|roles| roles.active == direction.pair.to && roles.moved_by.is_some())
-    };
-    let progress = progress(inputs, now, direction);
-    let arrived =
-        progress.arrived.get_or_init(|| units.group_of(service).iter().filter(has_arrived).cloned().collect());
-    arrived
-        .iter()
-        .filter(|other| units.covers(other, service))
-        .filter_map(|other| roles.get(other))
-        .find(|roles| roles.moved_at > moved_at)
 }
 
 pub(super) fn router(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>]) -> Router {

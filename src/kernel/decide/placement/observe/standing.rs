@@ -3,7 +3,7 @@
 use crate::decide::context::Inputs;
 use crate::decide::placement::member::{Data, Region, Replication, Standing};
 use crate::decide::placement::observe::servers::Observed;
-use crate::decide::regions::stored::Direction;
+use crate::decide::regions::stored::{Direction, last_move};
 use crate::detect::detector::Detector;
 use crate::journal::state::run::RunLedger;
 use crate::model::response::service_roles::{Consent, PendingReason};
@@ -50,10 +50,6 @@ pub(super) fn is_move_disputed(inputs: Inputs<'_>, observed: Observed<'_>, direc
         is_level || !is_own_epoch(inputs, direction, held)
     };
     observed.pairs().any(contradicts) && !is_caused(Harm::EpochsIgnored)
-}
-
-pub(crate) fn last_move<'a>(inputs: Inputs<'a>, direction: Direction<'_>) -> Option<&'a RunLedger> {
-    inputs.ledger.runs.get(inputs.ledger.roles.get(direction.service())?.moved_by.as_ref()?)
 }
 
 /// True if the former primary has been promoted again, further along the log than its successor.

@@ -8,7 +8,7 @@ use crate::decide::placement::choices::Obstacle;
 use crate::decide::placement::member::{ACTIVE, Data, Database, MoveKind, MoveStage, Pace, RegionId, Traffic};
 use crate::decide::placement::observe::fences::fencing_move;
 use crate::decide::placement::observe::parts::stopped_processes;
-use crate::decide::placement::observe::run::arrived_member;
+use crate::decide::placement::observe::progress::arrived_member;
 use crate::decide::placement::observe::servers::{Observed, missing_databases};
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::regions::stored::{Direction, active_directions, store_abandoned, store_pending};
