@@ -79,6 +79,7 @@ status = ['/bin/true', '{region}']
             let plan = config.plans.iter().find(|plan| scenario.plan.as_ref() == Some(&plan.name)).unwrap();
             let mut status = sample::healthy();
             let figures = vec![Measurement { name: ProbeView::RUNNING.into(), value, unit: String::new() }];
+            status.probes.truncate(1);
             status.probes[0].name = "shop-process-b".into();
             status.probes[0].facts = Some(Box::new(Facts { figures, ..Facts::default() }));
             let looked = StepCheck::Found(vec![Finding::not_ready("192.0.2.2", Aspect::Serves, NOT_SERVING)]);

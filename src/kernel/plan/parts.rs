@@ -71,9 +71,10 @@ impl Parts {
             let placement = settings.service(&scenario.service).and_then(|service| service.placement.as_deref());
             let Some((pair, placement)) = scenario.regions.as_ref().zip(placement) else { continue };
             let switchover = scenario.declared_direction().and_then(|pair| settings.plan(pair.switchover.as_ref()?));
+            let reprotect = pair.reprotect.as_ref().and_then(|plan| settings.plan(plan));
             let parts = services
                 .entry(scenario.service.clone())
-                .or_insert_with(|| ServiceParts::new(settings, &scenario.service, placement, switchover));
+                .or_insert_with(|| ServiceParts::new(settings, &scenario.service, placement, switchover, reprotect));
             let probes = application_probes(settings, scenario).into_iter().cloned().collect();
             let as_standby = as_standby(settings, scenario, switchover, parts);
             parts.applications.insert(pair.to.clone(), Application { probes, as_standby });
@@ -108,7 +109,13 @@ impl Parts {
 }
 
 impl ServiceParts {
-    fn new(settings: &Settings, service: &ServiceName, placement: &Placement, switchover: Option<&Plan>) -> Self {
+    fn new(
+        settings: &Settings,
+        service: &ServiceName,
+        placement: &Placement,
+        switchover: Option<&Plan>,
+        reprotect: Option<&Plan>,
+    ) -> Self {
         let probes_of = |step: &Step, verb: &str| {
             let label = step.name.as_str().strip_prefix(verb)?;
             let probe = |region: &RegionName| {
@@ -135,8 +142,11 @@ impl ServiceParts {
             } else if step.terms.adjustment().is_some()
                 && let Some(probes) = probes_of(step, "start")
             {
-                let mut stops =
-                    switchover.iter().flat_map(|plan| &plan.steps).filter_map(|step| probes_of(step, "stop"));
+                let mut stops = switchover
+                    .iter()
+                    .chain(&reprotect)
+                    .flat_map(|plan| &plan.steps)
+                    .filter_map(|step| probes_of(step, "stop"));
                 parts.processes.push(Process {
                     runs_in_standby: stops.all(|stopped| stopped != probes),
                     probes,

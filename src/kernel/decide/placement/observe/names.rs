@@ -148,7 +148,8 @@ impl<'a> Names<'a> {
         astray.filter_map(|name| name.probes.get(to).cloned()).collect()
     }
 
-    /// True if a router has fallen silent after it showed a name outside the active region, and no run has changed it since.
+    /// True if a router has fallen silent after it showed a name outside the active region, and no run has changed
+    /// it since.
     fn was_left_astray(self, probe: &Detector, region: &RegionName) -> bool {
         let Self { inputs, now, direction, .. } = self;
         let is_astray = has_fallen_silent(probe) && *region != direction.pair.from && probe.facts_at > self.moved_at();
