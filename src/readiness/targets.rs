@@ -1,9 +1,7 @@
 //! Compares the target of a record with the state that it should be in. Behind a process that the plan starts, it must
 //! serve only if that process should run in a standby, and does.
 
-use kernel::model::{
-    ActionSpec, Aspect, EffectKind, Facts, Finding, Measurement, Plan, ProbeName, StepCheck, StepName, StepReadiness,
-};
+use kernel::model::{ActionSpec, Aspect, EffectKind, Finding, Plan, ProbeName, StepCheck, StepName, StepReadiness};
 use kernel::plan::ancestors;
 use kernel::report::view::{ProbeView, StatusView};
 use providers::sdk::readiness::reachability::NOT_SERVING;
@@ -52,6 +50,8 @@ fn routes_after_start(plan: &Plan, step: &StepName) -> bool {
 
 #[cfg(test)]
 mod tests {
+
+    use kernel::model::{Facts, Measurement};
 
     use super::*;
     use crate::api::sample;
