@@ -5,6 +5,7 @@
 
 #[path = "../../decide/placement"]
 pub(crate) mod placement {
+    mod adoption;
     pub(crate) mod choices;
     pub(crate) mod decision;
     pub(crate) mod duties;
