@@ -24,8 +24,8 @@ async fn fail_over(regions: &mut Regions, daemon: &Daemon, to: usize) -> Result<
 }
 
 /// A daemon that did not watch the move cannot bound what only the old primary has, and leaves its rejoin to a person.
-async fn rejoin_as_the_page_says(daemon: &Daemon, service: &str) -> Result<()> {
-    daemon.wait_for_page(&format!("a standby only by `failoverd reprotect {service}`")).await?;
+async fn rejoin_by_command(daemon: &Daemon, service: &str) -> Result<()> {
+    daemon.wait_for_page("may have more writes of its own than the RPO allows to lose").await?;
     // The command is refused until a probe has seen that the region is back.
     eventually(WAIT_TIMEOUT, "the reprotect", async || daemon.run(&["reprotect", service]).await).await
 }
@@ -41,7 +41,7 @@ async fn move_by_hand_is_adopted_and_the_old_primary_rejoins() -> Result<()> {
     regions.write(EAST, "stranded-order").await?;
 
     daemon.resume()?;
-    rejoin_as_the_page_says(&daemon, "shop").await?;
+    rejoin_by_command(&daemon, "shop").await?;
     daemon.wait_until_protected(&regions, WEST).await?;
     assert_eq!(regions.role_changes(WEST).await?, 1);
     regions.wait_for_key(EAST, "new-order").await
@@ -61,7 +61,7 @@ async fn two_primaries_that_both_have_traffic_are_left_alone() -> Result<()> {
     assert_eq!(daemon.run_count().await?, 0);
 
     daemon.set_switch(EAST, false)?;
-    rejoin_as_the_page_says(&daemon, "shop").await?;
+    rejoin_by_command(&daemon, "shop").await?;
     daemon.wait_until_protected(&regions, WEST).await?;
     regions.wait_for_key(EAST, "new-order").await
 }
@@ -128,7 +128,7 @@ async fn service_that_is_renamed_after_a_failover_stays_where_it_runs() -> Resul
     daemon.wait_until_active(WEST).await?;
 
     regions.recover_east().await?;
-    rejoin_as_the_page_says(&daemon, "store").await?;
+    rejoin_by_command(&daemon, "store").await?;
     daemon.wait_until_protected(&regions, WEST).await?;
     regions.wait_for_key(EAST, "after-failover").await?;
     fail_over(&mut regions, &daemon, EAST).await
