@@ -264,7 +264,7 @@ fn takes_commands(inputs: Inputs<'_>, assessment: &Assessment<'_>) -> bool {
 fn list_offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Advice {
     let offers = offers(inputs, now, assessment);
     if offers.is_empty() {
-        return Advice(way_back_of_apart(inputs, now, assessment).into_iter().map(Suggestion::Choose).collect());
+        return Advice(member_return_offer(inputs, now, assessment).into_iter().map(Suggestion::Choose).collect());
     }
     let is_unclear = offers.len() > 1 && matches!(serving(inputs, now, assessment), Serving::Probably(_));
     let look = is_unclear.then(|| Suggestion::LookFirst { service: assessment.service().clone() });
@@ -272,7 +272,7 @@ fn list_offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Adv
 }
 
 /// Returns the choice that brings back the member which has left, if it has taken this one's clients along.
-fn way_back_of_apart(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Option<Offer> {
+fn member_return_offer(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Option<Offer> {
     let (service, _) = assessment
         .unit
         .apart
