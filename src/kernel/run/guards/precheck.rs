@@ -15,8 +15,8 @@ use crate::journal::queries::is_paused;
 use crate::journal::state::ledger::Ledger;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{
-    AbortCause, Condition, ExpectedState, Gate, GuardStop, Health, Hold, Importance, MonoTime, NoticeKind, Now,
-    ProbeName, Purpose, RunId, ScenarioName, StopReason, Subject, Truth, Verdict,
+    AbortCause, CauseKind, Condition, ExpectedState, Gate, GuardStop, Health, Hold, Importance, MonoTime, NoticeKind,
+    Now, ProbeName, Purpose, RunId, ScenarioName, StopReason, Subject, Truth, Verdict,
 };
 use crate::notify::context::Emitter;
 use crate::run::abandon::abandon;
@@ -32,6 +32,9 @@ use crate::wording::endings::PrecheckFailure;
 const PRECHECK_TTL: Duration = Duration::from_secs(10);
 /// Time that a precheck may take beyond its probes' timeout.
 const TIMEOUT_MARGIN: Duration = Duration::from_secs(1);
+/// Time for which a precheck waits for attempts that this daemon was too busy to make.
+const MAX_OWN_DELAY: Duration = Duration::from_secs(60);
+
 /// Minimum delay after a failed precheck before the condition is confirmed again.
 const MIN_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Maximum delay after repeated failed prechecks, unless `confirm_for` is longer.
@@ -152,13 +155,26 @@ pub(crate) fn drive_precheck(cx: &mut RunContext<'_>, now: Now, driver: &mut Dri
                     false
                 }
                 Truth::False => fail_precheck(cx, now, driver, PrecheckFailure::PrimaryAnswered),
-                Truth::Unknown if now.mono >= attempt.deadline => {
-                    fail_precheck(cx, now, driver, PrecheckFailure::Unconfirmed)
+                Truth::Unknown if now.mono < attempt.deadline => false,
+                Truth::Unknown if is_delayed_here(cx.monitor, attempt, now.mono) => {
+                    driver.precheck =
+                        Precheck::Running(PrecheckAttempt { deadline: now.mono + TIMEOUT_MARGIN, ..attempt.clone() });
+                    false
                 }
-                Truth::Unknown => false,
+                Truth::Unknown => fail_precheck(cx, now, driver, PrecheckFailure::Unconfirmed),
             }
         }
     }
+}
+
+/// True if a result is missing only because this daemon is busy. Every attempt ends with a result of some kind.
+fn is_delayed_here(monitor: &Monitor, attempt: &PrecheckAttempt, now: MonoTime) -> bool {
+    let is_delayed = |probe: &Detector| {
+        let cause = probe.latest.as_ref().and_then(|latest| latest.cause.as_ref()).map(|cause| cause.kind);
+        probe.attempted_at() < Some(attempt.since) || cause == Some(CauseKind::Stalled)
+    };
+    let probes = attempt.requested.iter().chain(&monitor.settings().anchors);
+    now.since(attempt.since) < MAX_OWN_DELAY && probes.filter_map(|probe| monitor.detector(probe)).any(is_delayed)
 }
 
 /// True if an operator who overrules this stop has chosen the promoted target over a primary that takes writes.

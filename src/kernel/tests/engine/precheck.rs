@@ -83,9 +83,21 @@ fn inconclusive_precheck_aborts_run() {
 }
 
 #[test]
-fn precheck_without_observations_aborts_run() {
+fn precheck_waits_for_attempts_that_a_busy_daemon_makes_late() {
     let mut harness = start_precheck(settings());
     for _ in 0..8 {
+        harness.set_time(harness.now.mono + Duration::from_millis(400));
+        harness.send_event(EngineEvent::Tick);
+    }
+    assert_eq!((harness.result(), harness.changes().as_str()), (None, ""));
+    harness.run_for(4);
+    assert_eq!((harness.result(), harness.runs().len()), (Some(RunResult::Done), 1));
+}
+
+#[test]
+fn precheck_without_observations_aborts_run() {
+    let mut harness = start_precheck(settings());
+    for _ in 0..160 {
         harness.set_time(harness.now.mono + Duration::from_millis(400));
         harness.send_event(EngineEvent::Tick);
     }
@@ -395,9 +407,9 @@ fn precheck_times_out_by_scheduled_wake_up() {
         let wake = harness.engine.next_wake().expect("the look has an end");
         harness.set_time(wake.max(harness.now.mono));
         harness.send_event(EngineEvent::Tick);
-        assert!(harness.now.mono.since(start) < Duration::from_secs(10), "{:?}", harness.latest_run());
+        assert!(harness.now.mono.since(start) < Duration::from_secs(70), "{:?}", harness.latest_run());
     }
-    assert_eq!(harness.now.mono.since(start), Duration::from_secs(2), "a probe's timeout of 1 s, and 1 s more");
+    assert_eq!(harness.now.mono.since(start), Duration::from_secs(60), "the longest wait for a busy daemon");
     assert_eq!((harness.result(), harness.changes().as_str()), (Some(RunResult::Aborted), ""));
 }
 
