@@ -6,11 +6,13 @@
 //!
 //! Nothing here is stored: after a restart, a summary may be repeated, or cover only the rest.
 
+mod fencing;
 mod notices;
 mod outage;
 mod planned;
 mod returned;
 
+use self::fencing::Fences;
 use self::notices::{Inputs, muted};
 use self::outage::Outages;
 use self::planned::PlannedRuns;
@@ -26,6 +28,7 @@ use crate::report::protection::{Protection, Reason};
 pub struct Summaries {
     outages: Outages,
     returns: Returns,
+fences: Fences,
     planned: PlannedRuns,
 }
 
@@ -56,7 +59,7 @@ impl Summaries {
             }
             None => false,
         };
-        vec![if is_covered { muted(notice) } else { notice }]
+        vec![self.fences.filter(inputs, if is_covered { muted(notice) } else { notice })]
     }
 
     /// True if a page has said already why this service is unprotected: the one that called it back after a failover, or
@@ -74,7 +77,8 @@ impl Summaries {
     pub fn take_due(&mut self, settings: &Settings, ledger: &Ledger, now: Now) -> Vec<Notice> {
         let inputs = Inputs { settings, ledger, now };
         let mut due = self.outages.take_due(inputs);
-        due.extend(self.returns.take_due(inputs));
+        due.extend(self.returns.take_due(inputs).into_iter().map(|notice| self.fences.filter(inputs, notice)));
+due.extend(self.fences.take_due(inputs));
         due.extend(self.planned.take_due(inputs, &mut self.returns));
         due
     }
