@@ -33,6 +33,28 @@ pub(super) fn check_files(layers: &Layers, report: &mut Report<'_>) -> bool {
     check_sections(sizes, report)
 }
 
+/// Checks the least that the declared services will generate. Returns true if it fits.
+pub(super) fn check_declarations(tree: &Value, report: &mut Report<'_>) -> bool {
+    let (mut scenarios, mut plans) = (0, 0);
+    for service in tree["services"].as_object().into_iter().flat_map(serde_json::Map::values) {
+        let has = |key: &str| service.get(key).is_some();
+        if service["active"] == "all" || !(has("database") || has("traffic")) {
+            continue;
+        }
+        let regions = service["regions"].as_array().map_or(0, Vec::len);
+        let directions = regions * regions.saturating_sub(1);
+        // Each direction has at least a failover and a switchover.
+        let has_reprotect = has("database") || has("compute");
+        scenarios += directions;
+        plans += directions * (2 + usize::from(has_reprotect) + usize::from(needs_fence(&service["database"])));
+    }
+    check_sections([0, 0, scenarios, plans], report)
+}
+
+fn needs_fence(databases: &Value) -> bool {
+    databases.as_object().is_some_and(|kinds| kinds.keys().any(|kind| kind != "aurora" && kind != "elasticache"))
+}
+
 /// Checks the tree after its expansion. Returns true if it fits.
 pub(super) fn check_tree(tree: &Value, report: &mut Report<'_>) -> bool {
     let size = |value: &Value| value.as_object().map_or(0, serde_json::Map::len);
@@ -92,6 +114,14 @@ mod tests {
         let probes = numbered(50, |number| format!("[each.name.probes.NAME-{number}]\n"));
         let text = format!("[each.name]\nof = [{names}]\n{probes}");
         assert!(refusal(&text).contains("the configuration has 500000 probes, and the limit is 200000"));
+    }
+
+    #[test]
+    fn declared_services_are_refused_before_they_are_expanded() {
+        let service = |number| format!("[services.s{number}]\nregions = {:?}\ndatabase.redis = {{}}\n", ["a"; 8]);
+        assert!(
+            refusal(&numbered(500, service)).contains("the configuration has 112000 plans, and the limit is 100000")
+        );
     }
 
     #[test]

@@ -162,11 +162,8 @@ fn load_layers(options: &LoadOptions, sources: Sources, stored: Option<&Assignme
             return Err(report.finish());
         }
     };
-    let expand::Expansion { order, references, roles, outlines } =
-        expand::expand(&mut tree, stored.unwrap_or(&Assignments::new()), &mut report);
-    if !limits::check_tree(&tree, &mut report) {
-        return Err(report.finish());
-    }
+    let expansion = expand::expand(&mut tree, stored.unwrap_or(&Assignments::new()), &mut report);
+    let Some(expand::Expansion { order, references, roles, outlines }) = expansion else { return Err(report.finish()) };
     let file = deserialize::read(&mut tree, &mut report);
     let is_parsed = !report.overlaps_unparsed(&Path::default());
     // With thousands of declared services, the tree is the largest value of all.

@@ -19,6 +19,7 @@ pub use self::steps::Order;
 pub(super) use self::steps::step_position;
 pub(crate) use self::targets::Roles;
 use self::targets::TargetExpander;
+use super::limits;
 use kernel::model::Assignments;
 use providers::sdk::config::diagnostics::report::Report;
 
@@ -32,16 +33,20 @@ pub(super) struct Expansion {
     pub(super) outlines: Outlines,
 }
 
-/// Runs all expansions, with the roles that runs have `stored`.
-pub(super) fn expand(tree: &mut Value, stored: &Assignments, report: &mut Report<'_>) -> Expansion {
+/// Runs all expansions, with the roles that runs have `stored`. Returns `None` if the result would be too large.
+pub(super) fn expand(tree: &mut Value, stored: &Assignments, report: &mut Report<'_>) -> Option<Expansion> {
     let targets = prepare_declarations(tree, stored, report);
+    if !limits::check_declarations(tree, report) {
+        return None;
+    }
     let (generated, outlines) = services::expand(tree, report);
     aws_role::hoist_keys(tree, report);
     let mut order = expand_plans(tree, &generated, report);
     let roles = targets.expand(tree, &mut order, report);
     live_server::expand(tree, report);
     name_prefixes::expand(tree);
-    Expansion { order, references: references::extract(tree, report), roles, outlines }
+    let references = references::extract(tree, report);
+    limits::check_tree(tree, report).then_some(Expansion { order, references, roles, outlines })
 }
 
 /// Expands `[each]` and declared services into tables that a user could have written. Returns the order of the steps

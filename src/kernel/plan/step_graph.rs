@@ -11,6 +11,9 @@ use petgraph::graph::{DiGraph, NodeIndex};
 
 use crate::model::{DrillPart, Plan, Reference, RunKind, Step, StepGuard, StepName};
 
+/// In a plan of up to this many steps, a scan is quicker than building an index.
+const MAX_SCANNED_STEPS: usize = 32;
+
 /// A dependency cycle among the steps of a plan. The first step is repeated at the end.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct Cycle {
@@ -127,7 +130,6 @@ pub fn critical_path(plan: &Plan, duration_of: impl Fn(&Step) -> Duration) -> Cr
 /// Returns the `total` of [`critical_path`]. Every waiting scenario needs it at every evaluation, so a plan of the usual
 /// size whose steps follow their dependencies is summed without building its graph.
 pub(crate) fn critical_path_total(plan: &Plan, duration_of: impl Fn(&Step) -> Duration) -> Duration {
-    const MAX_SCANNED_STEPS: usize = 32;
     let in_source_order = || {
         let mut ends = [Duration::ZERO; MAX_SCANNED_STEPS];
         for (index, step) in plan.steps.iter().enumerate() {
@@ -217,9 +219,12 @@ pub fn ancestors(plan: &Plan, step: &StepName) -> BTreeSet<StepName> {
 
 /// Returns all direct and indirect dependencies of `step`, nearest first.
 pub fn ancestors_by_distance<'a>(plan: &'a Plan, step: &StepName) -> Vec<&'a StepName> {
+    let index: Option<BTreeMap<&StepName, &Step>> =
+        (plan.steps.len() > MAX_SCANNED_STEPS).then(|| plan.steps.iter().map(|step| (&step.name, step)).collect());
     let mut visited = BTreeSet::new();
     let mut unvisited_dependencies = |name: &StepName| -> Vec<&'a StepName> {
-        plan.step(name).into_iter().flat_map(|step| &step.after).filter(|name| visited.insert(*name)).collect()
+        let step = index.as_ref().map_or_else(|| plan.step(name), |index| index.get(name).copied());
+        step.into_iter().flat_map(|step| &step.after).filter(|name| visited.insert(*name)).collect()
     };
     let mut found = unvisited_dependencies(step);
     let mut next = 0;

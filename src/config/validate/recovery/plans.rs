@@ -144,10 +144,10 @@ fn validate_dependencies(report: &mut Report<'_>, at: &Path, table: &StepTable, 
 /// Rejects a recovery step that waits for a post-recovery step. Post-recovery steps wait for all recovery steps, so the
 /// run would deadlock.
 fn validate_post_recovery_order(report: &mut Report<'_>, steps_at: &Path, plan: &Plan) {
+    let later: BTreeSet<&StepName> =
+        plan.steps.iter().filter(|step| step.terms.post_recovery).map(|step| &step.name).collect();
     for step in plan.steps.iter().filter(|step| !step.terms.post_recovery) {
-        let is_post_recovery =
-            |name: &&StepName| plan.step(name).is_some_and(|dependency| dependency.terms.post_recovery);
-        if let Some(dependency) = step.after.iter().find(is_post_recovery) {
+        if let Some(dependency) = step.after.iter().find(|name| later.contains(name)) {
             report.error(
                 "never_begins",
                 &steps_at.key(step.name.as_str()).key("after"),

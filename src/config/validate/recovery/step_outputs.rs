@@ -1,5 +1,6 @@
 //! Validates, before any run, that the outputs and values referenced by steps and message templates exist.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
@@ -19,7 +20,8 @@ pub type Outputs = BTreeMap<StepName, BTreeSet<String>>;
 pub fn validate(report: &mut Report<'_>, steps_at: &Path, plan: &Plan, outputs: &Outputs) {
     for step in &plan.steps {
         let at = steps_at.key(step.name.as_str());
-        let predecessors = ancestors(plan, &step.name);
+        // Few steps refer to another, and in a long plan each search is long.
+        let predecessors = LazyCell::new(|| ancestors(plan, &step.name));
         if let Some(spec) = step.work.action() {
             for (pointer, reference) in Reference::find_all(&spec.params) {
                 let at = pointer.split('/').skip(1).fold(at.clone(), |path, part| path.key(part));
@@ -39,7 +41,7 @@ pub fn validate(report: &mut Report<'_>, steps_at: &Path, plan: &Plan, outputs: 
                 validate_reference(report, &at, &reference, &predecessors, outputs);
             }
         }
-        validate_messages(report, &at, plan, step, &predecessors, outputs);
+        validate_messages(report, &at, step, || sample_context(plan, step, &predecessors, outputs));
         for other in step.terms.when.iter().filter_map(StepGuard::decided_by) {
             if !predecessors.contains(other) && plan.step(other).is_some() {
                 let message =
@@ -101,17 +103,11 @@ fn validate_output(
 }
 
 /// Renders each message template once with sample values.
-fn validate_messages(
-    report: &mut Report<'_>,
-    at: &Path,
-    plan: &Plan,
-    step: &Step,
-    predecessors: &BTreeSet<StepName>,
-    outputs: &Outputs,
-) {
-    let samples = sample_context(plan, step, predecessors, outputs);
+fn validate_messages(report: &mut Report<'_>, at: &Path, step: &Step, samples: impl FnOnce() -> Value) {
+    let samples = LazyCell::new(samples);
     let mut validate_template = |at: &Path, text: &str| {
-        if let Err(reason) = render_template(text, &samples) {
+        let context = if text.contains('{') { &*samples } else { &Value::Null };
+        if let Err(reason) = render_template(text, context) {
             let fix = "name `run.…`, `param.NAME` or `step.NAME.OUTPUT` of a step before it (`-` and `.` as `_`)";
             report.error("bad_message", at, reason, fix);
         }
