@@ -51,6 +51,8 @@ data:
   failoverd.toml: |
     [daemon]
     name = "shop-k8s"
+    # The region of this cluster. A service that has moved here is unprotected, because the daemon would be lost with it.
+    failure_domain = "us-west-2"
     mode = "approve"
     reload_on_change = true
 

@@ -19,6 +19,9 @@ secrets: []
 env: []
 envFrom: []
 
+# The region of this cluster, as the services name it. Without it, a service that runs here still counts as protected.
+region: ""
+
 # 1: one daemon. 3: three members, each on another node. It cannot be changed later.
 members: 1
 etcd:

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::witnesses::validate_vantage;
 use crate::config::raw::{File, StateAddress};
 use kernel::model::WitnessSettings;
+use kernel::plan::layout::is_in;
 use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::path::Path;
 use providers::sdk::config::secret_validators::{validate_reference, validate_secret_file};
@@ -67,7 +68,8 @@ fn validate_shared_state(file: &File, report: &mut Report<'_>) {
             ),
         ),
         Some(local_member) => {
-            if let Some(domain) = file.daemon.failure_domain.as_ref().filter(|domain| **domain != local_member.domain) {
+            let own = local_member.domain.as_str().into();
+            if let Some(domain) = file.daemon.failure_domain.as_ref().filter(|domain| !is_in(&own, domain)) {
                 report.error(
                     "two_domains",
                     &Path::from_keys(&["daemon", "failure_domain"]),

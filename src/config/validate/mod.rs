@@ -63,7 +63,7 @@ pub fn validate(
     probes.extend(anchors);
     let policy = &file.policy;
     let member_domain = file.members.get(&file.daemon.name).map(|member| &member.domain);
-    let domain = file.daemon.failure_domain.as_ref().or(member_domain).unwrap_or(&file.daemon.name);
+    let domain = member_domain.or(file.daemon.failure_domain.as_ref()).unwrap_or(&file.daemon.name);
     let mut vantages = witnesses::validate(file, report);
     vantages.extend(members::validate(file, report));
     let mut settings = Settings {

@@ -35,10 +35,10 @@ impl Site {
     }
 }
 
-/// True if a failure domain is this region or zone, or a zone of this region (`us-east-1a`).
+/// True if a failure domain is this region or zone, or a part of it: `us-east-1a`, `us-east-1.node-2`.
 #[doc(hidden)]
 pub fn is_in(domain: &FailureDomain, place: &str) -> bool {
-    let suffix = domain.as_str().strip_prefix(place);
+    let suffix = domain.as_str().strip_prefix(place).and_then(|rest| rest.split('.').next());
     suffix.is_some_and(|suffix| suffix.len() < 2 && suffix.bytes().all(|byte| byte.is_ascii_lowercase()))
 }
 

@@ -10,6 +10,9 @@ data:
     name = "{{ .Release.Name }}"
     mode = "alert-only"
     reload_on_change = true
+    {{- with .Values.region }}
+    failure_domain = {{ toJson . }}
+    {{- end }}
     {{- with .Values.watch }}{{ if .primary }}
     [probes.primary]
     http.url = {{ toJson .primary }}
@@ -28,7 +31,7 @@ data:
     vantages = 2
     {{- range until (int .Values.members) }}
     [members."{{ $.Release.Name }}-{{ . }}"]
-    domain = "{{ $.Release.Name }}-{{ . }}"
+    domain = "{{ with $.Values.region }}{{ . }}.{{ end }}{{ $.Release.Name }}-{{ . }}"
     url = "https://{{ $.Release.Name }}-{{ . }}.{{ include "failoverd.pods" $ }}:7946"
     {{- end }}
     {{- range empty .Values.etcd.endpoints | ternary (list "vantage_tls" "etcd.tls") (list "vantage_tls") }}

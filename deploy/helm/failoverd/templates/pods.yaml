@@ -67,7 +67,7 @@ spec:
             - |
               rm -rf /run/failoverd/tls; mkdir -m 700 /run/failoverd/tls; cd /run/failoverd/tls
               cp /ca/ca.pem .; ln -s /ca/ca.key .
-              failoverd certs issue $POD --domain $POD --host $POD.{{ $pods }} --host 127.0.0.1 --days 3650 --folder .
+              failoverd certs issue $POD --domain {{ with .Values.region }}{{ squote . }}.{{ end }}$POD --host $POD.{{ $pods }} --host 127.0.0.1 --days 3650 --folder .
               rm ca.key; mv $POD.pem own.pem; mv $POD.key own.key
           volumeMounts:
             - {name: ca, mountPath: /ca, readOnly: true}

@@ -24,7 +24,7 @@ fn invalid_cluster_settings_are_reported() {
         (format!("{STATE}{quorum}{a}{b}{c}"), vec!["missing_key"]),
         (format!("{STATE}{a}"), vec!["one_member"]),
         (format!("{STATE}{TLS}{a}{}", member("b", "one")), vec!["one_domain"]),
-        (format!("{STATE}failure_domain = \"two\"\n{quorum}{TLS}{a}{b}"), vec!["two_domains", "impossible_quorum"]),
+        (format!("{STATE}failure_domain = \"two\"\n{quorum}{TLS}{a}{b}"), vec!["two_domains"]),
         (format!("{quorum}{TLS}{a}{b}"), vec!["no_shared_state"]),
         (format!("{STATE}{quorum}{TLS}{a}{b}[etcd]\nttl = \"1s\"\n"), vec!["bad_ttl"]),
         (format!("{STATE}{quorum}{TLS}{a}{b}[etcd]\nttl = \"2500ms\"\n"), vec!["bad_ttl"]),
@@ -53,4 +53,11 @@ fn peers_are_vantages_and_own_entry_sets_domain() {
     assert_eq!(settings.domain.as_str(), "one");
     let peers: Vec<_> = settings.witnesses.iter().map(|peer| (peer.name.as_str(), peer.domain.as_str())).collect();
     assert_eq!(peers, [("b", "two")]);
+}
+
+#[test]
+fn members_in_one_named_region_keep_a_vote_each() {
+    let (a, b) = (member("a", "west.a"), member("b", "west.b"));
+    let text = format!("{STATE}failure_domain = \"west\"\n[quorum]\nvantages = 2\n{TLS}{a}{b}");
+    assert_eq!(ConfigDir::new(&text).load_ok().settings.domain.as_str(), "west.a");
 }
