@@ -154,3 +154,18 @@ async fn dead_or_duplicate_member_never_becomes_leader() -> Result<()> {
     ensure!(cluster.wait_for_leader().await? == leader);
     Ok(())
 }
+
+#[tokio::test]
+async fn cluster_init_keeps_a_ca_that_agents_trust() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let init = "cluster init --members a=x,b=y,c=z --ca trusted";
+    for (line, code) in [(init, 2), ("certs init --folder trusted", 0), (init, 0)] {
+        let program = Failoverd::new(env!("CARGO_BIN_EXE_failoverd")).dir(dir.path());
+        let output = program.args(line.split(' ')).run(WAIT_TIMEOUT).await?;
+        ensure!(output.status.code() == Some(code), "{line}: {output:?}");
+    }
+    let read = |file| fs::read_to_string(dir.path().join(file));
+    assert_eq!(read("cluster/a/tls/ca.pem")?, read("trusted/ca.pem")?);
+    assert_ne!(read("cluster/a/etcd/ca.crt")?, read("trusted/ca.pem")?, "an agent must not write to the journal");
+    Ok(())
+}

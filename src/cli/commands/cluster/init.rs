@@ -14,7 +14,7 @@ use serde_json::json;
 
 use crate::cli::exit::{Exit, Failure, print_json, print_verbatim};
 use crate::config::raw::StateAddress;
-use crate::vantage::certs::{CA_CERTIFICATE, create_ca, issue};
+use crate::vantage::certs::{CA_CERTIFICATE, CA_KEY, create_ca, issue};
 use providers::sdk::config::diagnostics::suggest::is_plain_name;
 
 /// The directory for the CA keys, which must be kept offline.
@@ -33,6 +33,9 @@ pub struct InitArgs {
     /// Folder on the members with ca.crt, tls.crt and tls.key for that cluster
     #[arg(long, value_name = "FOLDER", requires = "etcd")]
     etcd_tls: Option<String>,
+    /// Folder with ca.pem and ca.key from `failoverd certs init`, if agents or witnesses trust that CA already
+    #[arg(long, value_name = "FOLDER")]
+    ca: Option<PathBuf>,
     /// New folder to write to
     #[arg(long, default_value = "cluster")]
     folder: PathBuf,
@@ -104,6 +107,14 @@ pub(super) fn run(args: &InitArgs, json: bool) -> Result<(), Failure> {
             "--etcd: write HOST:PORT,HOST:PORT,HOST:PORT without https://; --etcd-tls turns TLS on",
         ));
     }
+    if let Some(ca) = &args.ca
+        && let Some(missing) = [CA_CERTIFICATE, CA_KEY].into_iter().find(|file| !ca.join(file).is_file())
+    {
+        return Err(Failure::usage(format!(
+            "--ca: {} has no {missing}: name the folder of `certs init`",
+            ca.display()
+        )));
+    }
     let dir = args.folder.display();
     let write_error = |error: &dyn Error| {
         Failure::new(Exit::Failed, "cluster", format!("{dir}: {error}; name a new folder with --folder"))
@@ -143,10 +154,10 @@ impl InitArgs {
     }
 
     fn write_files(&self) -> Result<(), Box<dyn Error>> {
-        self.write_certificates("vantages", "tls", ["ca.pem", "own.pem", "own.key"])?;
+        self.write_certificates("vantages", self.ca.as_deref(), "tls", ["ca.pem", "own.pem", "own.key"])?;
         if self.etcd.is_none() {
             // etcd gets its own CA, because a witness may vote but must not write to the journal.
-            self.write_certificates("etcd", "etcd", ["ca.crt", "tls.crt", "tls.key"])?;
+            self.write_certificates("etcd", None, "etcd", ["ca.crt", "tls.crt", "tls.key"])?;
         }
         let peers = self.join_members(|member| format!("{}=https://{}:2380", member.name, member.host));
         for member in &self.members {
@@ -173,11 +184,20 @@ impl InitArgs {
     fn write_certificates(
         &self,
         authority_name: &str,
+        existing: Option<&Path>,
         subdir: &str,
         [ca, certificate, key]: [&str; 3],
     ) -> Result<(), Box<dyn Error>> {
         let signer = self.folder.join(AUTHORITY_DIR).join(authority_name);
-        create_ca(&signer, 3650)?;
+        if let Some(existing) = existing {
+            // Certificates are written beside their CA, and must not replace those that it has issued before.
+            fs::create_dir_all(&signer)?;
+            for file in [CA_CERTIFICATE, CA_KEY] {
+                fs::copy(existing.join(file), signer.join(file))?;
+            }
+        } else {
+            create_ca(&signer, 3650)?;
+        }
         for member in &self.members {
             // The loopback address is for tunnels, and for testing several members on one machine.
             let hosts = [member.bare_host().to_owned(), "127.0.0.1".to_owned()];

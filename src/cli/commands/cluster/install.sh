@@ -7,6 +7,10 @@ if [ -f failoverd-etcd.service ] && ! command -v etcd >/dev/null; then
     echo "etcd is not installed: install it, then run this again" >&2
     exit 1
 fi
+if [ -f /etc/failoverd/tls/ca.pem ] && ! cmp -s tls/ca.pem /etc/failoverd/tls/ca.pem; then
+    echo "/etc/failoverd/tls/ca.pem is another CA, which agents may trust: repeat 'cluster init' with --ca, or remove that file" >&2
+    exit 1
+fi
 for file in */*; do
     case $file in
     *.key) install -D -o failoverd -m 600 "$file" "/etc/failoverd/$file" ;;
