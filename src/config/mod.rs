@@ -8,6 +8,7 @@
 //! Single values and the parameters of actions, probes and receivers are parsed and validated in the providers crate.
 
 mod additions;
+pub(crate) mod api_load;
 pub(crate) mod clashes;
 pub mod deserialize;
 pub mod expand;

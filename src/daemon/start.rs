@@ -32,9 +32,8 @@ use super::reload::roles::RoleFollower;
 use super::servers::{control, health};
 use super::signals::Signals;
 use super::systemd::Systemd;
-use super::tasks::archive;
 use super::tasks::heartbeat::HeartbeatSender;
-use super::tasks::receiver_addresses;
+use super::tasks::{archive, receiver_addresses};
 use super::telemetry::history::HistoryRecorder;
 use super::telemetry::logging;
 use super::telemetry::recording::InputRecorder;
@@ -44,6 +43,7 @@ use super::voting::ever_up::EverUp;
 use super::voting::exchange::VoteExchange;
 use super::voting::witness_poller::WitnessPoller;
 use crate::api::socket::SocketPath;
+use crate::config::api_load::region_outlooks;
 use crate::config::load::{LoadOptions, Loaded};
 use crate::config::raw::Vantages;
 use crate::daemon::delivery::alert_copies::AlertCopies;
@@ -52,8 +52,7 @@ use crate::metrics::Metrics;
 use crate::readiness::{ReadinessConfig, baseline_path};
 use crate::store::{LockedStore, Replay, Replayed, SqliteState, history_path, inputs_path};
 use kernel::Engine;
-use kernel::plan::{predict_regions, recovery_budgets};
-use providers::registry::record_ttl;
+use kernel::plan::recovery_budgets;
 use providers::sdk::clients::Clients;
 
 /// Number of journal records between progress notifications to the service manager during startup.
@@ -150,7 +149,7 @@ async fn set_up(
     // If targets have roles, the probes wait: only the journal knows their servers.
     let early_probes = loaded.role_source.is_none().then(|| start_probes(loaded)).transpose()?;
     let metrics = Metrics::new().map_err(StartError::configuration)?;
-    metrics.set_regions(&predict_regions(&loaded.settings, &recovery_budgets(&loaded.settings), record_ttl));
+    metrics.set_regions(&region_outlooks(loaded, &recovery_budgets(&loaded.settings)));
     let systemd = Systemd::from_env();
     let (state, replayed, systemd) = tokio::task::spawn_blocking(move || read_journal(locked, systemd))
         .await

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::{AwsGrant, Permissions};
 use kernel::model::UNRESOLVED;
+use providers::registry::api_calls::LISTED_FROM;
 use providers::sdk::action::requirements::KmsPermission;
 use providers::sdk::config::values::arn::{Arn, Partition};
 use providers::{AwsPermission, Requirements};
@@ -102,4 +103,21 @@ pub fn add_readiness_permissions(permissions: &mut Permissions, role: Option<&st
     let own_role = vec![Arn::global("iam", region, "role/", role.unwrap_or("failoverd"))];
     let required = [requirement("iam:GetRole", own_role.clone()), requirement("iam:SimulatePrincipalPolicy", own_role)];
     add(permissions, &required, "readiness");
+}
+
+/// Allows a role to list the databases of a region if it may describe so many that they are read as a list.
+pub(super) fn add_listings(permissions: &mut Permissions) {
+    const ACTIONS: [&str; 3] = ["rds:DescribeDBInstances", "rds:DescribeDBClusters", "rds:DescribeGlobalClusters"];
+    let mut lists: BTreeMap<_, (&AwsGrant, BTreeSet<&str>)> = BTreeMap::new();
+    for grant in permissions.aws.iter().filter(|grant| ACTIONS.contains(&grant.action.as_str())) {
+        for (prefix, name) in grant.on.iter().filter_map(|arn| arn.rsplit_once(':')) {
+            lists.entry((&grant.role, &grant.action, prefix)).or_insert((grant, BTreeSet::new())).1.insert(name);
+        }
+    }
+    let mut listings = Vec::new();
+    for ((.., prefix), (grant, _)) in lists.into_iter().filter(|(_, (_, names))| names.len() >= LISTED_FROM) {
+        let needed_by = BTreeSet::from(["shared reads".to_owned()]);
+        listings.push(AwsGrant { on: vec![format!("{prefix}:*")], needed_by, ..grant.clone() });
+    }
+    permissions.aws.extend(listings);
 }

@@ -34,6 +34,7 @@ impl Permissions {
         if let Some(bucket) = &loaded.file.journal.s3 {
             aws::collect(&mut permissions, &[bucket.needs()], "the archive of the journal");
         }
+        aws::add_listings(&mut permissions);
         if loaded.file.readiness.iam_simulation && !permissions.aws.is_empty() {
             let region = permissions
                 .aws

@@ -596,3 +596,17 @@ fn declared_service_gets_the_permissions_of_both_directions() {
         assert!(changes.any(|grant| grant.cluster.context.as_deref() == Some(region)), "{region}");
     }
 }
+
+#[test]
+fn only_a_fleet_may_list_the_instances_of_its_region() {
+    for (count, may_list) in [(7, false), (8, true)] {
+        let probe =
+            |number| format!("probes.p{number}.rds = {{ region = \"us-west-2\", instance = \"db{number}\" }}\n");
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("failoverd.toml");
+        std::fs::write(&file, (0..count).map(probe).collect::<String>()).unwrap();
+        let (policies, all) =
+            (policies(&load_permissions(&file)), format!("arn:aws:rds:us-west-2:{ACCOUNT_NUMBER}:db:*"));
+        assert_eq!(allows(&policies, "rds:DescribeDBInstances", &[&all], &BTreeMap::new()), may_list);
+    }
+}

@@ -8,6 +8,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::api::auth::peer::Gate;
+use crate::config::api_load::region_outlooks;
 use crate::config::clashes;
 use crate::config::load::{LoadOptions, Loaded};
 use crate::config::raw::File;
@@ -20,15 +21,13 @@ use crate::daemon::error::StartError;
 use crate::daemon::handle::DaemonHandle;
 use crate::daemon::probes::ProbeSet;
 use crate::daemon::servers::{console, control, health_switches};
-use crate::daemon::tasks::capacity;
-use crate::daemon::tasks::receiver_addresses;
 use crate::daemon::tasks::row_counts::RowCounter;
+use crate::daemon::tasks::{capacity, receiver_addresses};
 use crate::metrics::Metrics;
 use kernel::EngineEvent;
 use kernel::model::{Mode, Settings};
-use kernel::plan::{predict_regions, recovery_budgets, with_target_scenarios};
+use kernel::plan::{recovery_budgets, with_target_scenarios};
 use providers::health_switch::client::Switches;
-use providers::registry::record_ttl;
 use providers::sdk::clients::Clients;
 use providers::sdk::config::diagnostics::diagnostic::ConfigDiagnostic;
 use providers::sdk::traits::JournalError;
@@ -109,11 +108,7 @@ impl Reloader {
         for warning in self.gate.reload(control::access_lists(&loaded.file)) {
             tracing::warn!("{warning}");
         }
-        driver.metrics().set_regions(&predict_regions(
-            &loaded.settings,
-            &recovery_budgets(&loaded.settings),
-            record_ttl,
-        ));
+        driver.metrics().set_regions(&region_outlooks(loaded, &recovery_budgets(&loaded.settings)));
         if StartupSettings::from_file(&loaded.file) != self.startup_settings {
             tracing::warn!(
                 "daemon.state, daemon.socket, metrics.listen, health_switch.listen, health_switch.directory, \

@@ -3,7 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::{FutureExt, StreamExt};
 use serde_json::json;
@@ -11,10 +11,11 @@ use tokio_util::task::AbortOnDropHandle;
 
 use kernel::model::{ActionKind, ActionSpec, EffectKind, Parameter, Settings, UNRESOLVED};
 use providers::registry::{build, possible_step_actions};
-use providers::sdk::clients::Clients;
+use providers::sdk::clients::{Clients, in_background};
 
 const INTERVAL: Duration = Duration::from_secs(300);
-const MAX_CONCURRENCY: usize = 4;
+/// Those that run together share their reads.
+const MAX_CONCURRENCY: usize = 32;
 
 /// True if the action scales, or declares that it measures something else.
 fn measures(spec: &ActionSpec, parameters: &[Parameter], by_kind: &mut HashMap<ActionKind, bool>) -> bool {
@@ -61,7 +62,11 @@ pub(crate) fn spawn_measurements(settings: &Settings, clients: &Arc<Clients>) ->
                     .boxed(),
                 );
             }
-            futures::stream::iter(measurements).buffer_unordered(MAX_CONCURRENCY).count().await;
+            in_background(
+                Instant::now(),
+                futures::stream::iter(measurements).buffer_unordered(MAX_CONCURRENCY).count(),
+            )
+            .await;
             tokio::time::sleep(INTERVAL).await;
         }
     }))

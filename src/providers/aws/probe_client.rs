@@ -16,24 +16,39 @@ use aws_sdk_rds::error::{ProvideErrorMetadata, SdkError};
 use crate::aws::client as aws;
 use crate::aws::client::read_request::ReadRequest;
 use crate::aws::{ReadOutput, read};
-use crate::sdk::clients::{Api, Clients, Failure, FailureKind};
+use crate::sdk::clients::budget::OWN_LIMIT;
+use crate::sdk::clients::{Api, Clients, Failure, FailureKind, LimitedApi};
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::stage::{Stage, in_stage};
-use crate::sdk::prober::{ProbeContext, wait_for_rate_limit};
+use crate::sdk::prober::{ProbeContext, wait_for_budget};
 use kernel::model::CauseKind;
 
 /// A probe's client for one AWS region.
 pub struct AwsProbeClient {
     pub(crate) clients: Arc<Clients>,
-    region: String,
-    api: Api,
+    pub(crate) region: String,
+    service: &'static str,
     timeout: Duration,
 }
 
 impl AwsProbeClient {
     /// Creates the client without calling AWS. `api` selects the rate limit.
     pub fn new(context: &ProbeContext, region: &str, api: Api) -> Self {
-        Self { clients: Arc::clone(&context.clients.apis), region: region.to_owned(), api, timeout: context.timeout }
+        Self::for_service(context, region, api.name())
+    }
+
+    pub(crate) fn for_service(context: &ProbeContext, region: &str, service: &'static str) -> Self {
+        Self {
+            clients: Arc::clone(&context.clients.apis),
+            region: region.to_owned(),
+            service,
+            timeout: context.timeout,
+        }
+    }
+
+    /// Returns the deadline of shared reads. They end before the attempt, to say whose fault the delay is.
+    pub(crate) fn read_deadline(&self) -> Instant {
+        Instant::now() + self.timeout.mul_f64(0.95)
     }
 
     /// Returns the deadline of an attempt that starts now.
@@ -45,7 +60,7 @@ impl AwsProbeClient {
     pub async fn clients(&self, deadline: Instant) -> Result<Arc<aws::Region>, ProbeError> {
         let clients = in_stage(Stage::Secret, self.clients.aws(&self.region, deadline)).await;
         let clients = clients.map_err(|failure| ProbeError::local(CauseKind::LocalCredentials, failure.reason))?;
-        wait_for_rate_limit(&self.clients, self.api, deadline).await?;
+        wait_for_budget(&self.clients, LimitedApi::aws(self.service, &self.region), deadline).await?;
         Ok(clients)
     }
 
@@ -79,13 +94,18 @@ pub(crate) fn to_probe_error(failure: Failure) -> ProbeError {
         FailureKind::Missing => return ProbeError::target(CauseKind::NotFound, failure.reason),
         _ if code == aws::NO_CREDENTIALS => CauseKind::LocalCredentials,
         FailureKind::Denied => CauseKind::LocalPermission,
-        FailureKind::Again if aws::is_throttling(code) => CauseKind::LocalThrottled,
+        FailureKind::Again if code == OWN_LIMIT || aws::is_throttling(code) => CauseKind::LocalThrottled,
         FailureKind::Refused => CauseKind::QueryFailed,
         // S3 responds this way if the bucket is in a different region.
         FailureKind::Unknown if matches!(code, "PermanentRedirect" | "Moved") => CauseKind::QueryFailed,
         FailureKind::Again | FailureKind::Unknown => CauseKind::ControlPlane,
     };
     ProbeError::local(kind, failure.reason)
+}
+
+/// Awaits a read that a probe shares with steps.
+pub(crate) async fn for_probe<T>(read: impl Future<Output = Result<T, Failure>>) -> Result<T, ProbeError> {
+    in_stage(Stage::ControlPlane, read).await.map_err(to_probe_error)
 }
 
 #[cfg(test)]

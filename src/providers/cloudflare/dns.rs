@@ -12,7 +12,8 @@ use super::CloudflareDns;
 use super::settings::DEFAULT_API_URL;
 use crate::dns::{RouteRecordType, sentinel};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
-use crate::sdk::clients::{Clients, Failure, FailureKind, Redactor};
+use crate::sdk::clients::reader::{Batching, CALL_TIMEOUT};
+use crate::sdk::clients::{Clients, Failure, FailureKind, LimitedApi, Redactor};
 use crate::sdk::net::dns;
 use crate::sdk::net::http::{HttpResponse, send};
 use crate::sdk::probe::traffic::{ReadTraffic, Traffic, points_to};
@@ -32,6 +33,7 @@ const COMMENT_PREFIX: &str = "failoverd ";
 const MAX_COMMENT_CHARS: usize = 100;
 
 /// Points a record to another address, unless a newer epoch has written it.
+#[derive(Clone)]
 pub(crate) struct SetRecord {
     params: CloudflareDns,
     base_url: String,
@@ -174,6 +176,13 @@ impl SetRecord {
 
     /// Returns all records of the name.
     async fn list_records(&self, deadline: Instant) -> Result<Vec<DnsRecord>, Failure> {
+        let scope = format!("{} {:?}", self.url(None)?, self.params.token);
+        let reader = self.clients.reader(LimitedApi::global("cloudflare"), "cloudflare list", &scope, Batching::Never);
+        let own = self.clone();
+        reader.get_alone(&self.name, deadline, async move { own.send_list(Instant::now() + CALL_TIMEOUT).await }).await
+    }
+
+    async fn send_list(&self, deadline: Instant) -> Result<Vec<DnsRecord>, Failure> {
         let token = self.token()?;
         let client = self.clients.http(None)?;
         let mut url = self.url(None)?;
@@ -281,6 +290,7 @@ impl SetRecord {
         if let Some(body) = &body {
             request = request.json(body);
         }
+        self.clients.budget(LimitedApi::global("cloudflare")).wait(deadline).await?;
         let permit = context.acquire_permit()?;
         permit.send(self.call(&format!("cloudflare {method}"), request, &token, deadline)).await?;
         Ok(Applied::Accepted { evidence: format!("Cloudflare accepted the change of {}", self.name) })
@@ -313,6 +323,8 @@ fn classify_error(operation: &str, response: &HttpResponse, envelope: Option<&En
 }
 
 impl ReadTraffic for SetRecord {
+    const SHARES_READS: bool = true;
+
     async fn read_traffic(&self, deadline: Instant) -> Result<Traffic, Failure> {
         let records = self.fetch_records(deadline).await?;
         let epoch = records.iter().filter_map(DnsRecord::epoch).max().unwrap_or(0);

@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::dns::SetRecord;
 use super::settings::CloudflareDns;
 use crate::sdk::action::router::{Rewrite, Router, ttl_or_assumed};
-use crate::sdk::clients::Clients;
-use crate::sdk::clients::limited_api::LimitedApi;
+use crate::sdk::clients::api_read::ApiRead;
+use crate::sdk::clients::{Clients, LimitedApi};
 use crate::sdk::probe::traffic::ReadTraffic;
 use crate::sdk::prober::ProbeContext;
 use crate::sdk::traits::{AnyProbe, ParameterError};
@@ -18,8 +18,8 @@ impl Router for CloudflareDns {
         if self.proxied == Some(true) { None } else { Some(ttl_or_assumed(self.ttl)) }
     }
 
-    fn calls_per_read(&self) -> Option<(LimitedApi, u64)> {
-        Some((LimitedApi::Cloudflare, 1))
+    fn reads(&self) -> Vec<ApiRead> {
+        vec![ApiRead::new(LimitedApi::global("cloudflare"), &self.zone, &self.name, 1)]
     }
 
     fn is_local(&self) -> bool {

@@ -30,6 +30,12 @@ pub trait Probe: Send + Sync {
     fn is_light(&self) -> bool {
         false
     }
+
+    /// See [`Prober::shares_reads`].
+    #[doc(hidden)]
+    fn shares_reads(&self) -> bool {
+        false
+    }
 }
 
 impl<P: Prober> Probe for P {
@@ -44,6 +50,10 @@ impl<P: Prober> Probe for P {
     fn is_light(&self) -> bool {
         Prober::is_light(self)
     }
+
+    fn shares_reads(&self) -> bool {
+        Prober::shares_reads(self)
+    }
 }
 
 impl<P: Probe> AnyProbe for P {
@@ -57,6 +67,10 @@ impl<P: Probe> AnyProbe for P {
 
     fn is_light(&self) -> bool {
         Probe::is_light(self)
+    }
+
+    fn shares_reads(&self) -> bool {
+        Probe::shares_reads(self)
     }
 }
 

@@ -7,7 +7,7 @@ use super::settings::DnsUpdate;
 use super::update::Update;
 use crate::sdk::action::router::{Rewrite, Router, ttl_or_assumed};
 use crate::sdk::clients::Clients;
-use crate::sdk::clients::limited_api::LimitedApi;
+use crate::sdk::clients::api_read::ApiRead;
 use crate::sdk::probe::traffic::ReadTraffic;
 use crate::sdk::prober::ProbeContext;
 use crate::sdk::traits::{AnyProbe, ParameterError};
@@ -17,8 +17,8 @@ impl Router for DnsUpdate {
         Some(ttl_or_assumed(self.ttl))
     }
 
-    fn calls_per_read(&self) -> Option<(LimitedApi, u64)> {
-        None
+    fn reads(&self) -> Vec<ApiRead> {
+        Vec::new()
     }
 
     fn is_local(&self) -> bool {

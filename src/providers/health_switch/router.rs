@@ -7,7 +7,7 @@ use super::probe::SwitchReader;
 use super::settings::HealthSwitchSet;
 use crate::sdk::action::router::{Rewrite, Router};
 use crate::sdk::clients::Clients;
-use crate::sdk::clients::limited_api::LimitedApi;
+use crate::sdk::clients::api_read::ApiRead;
 use crate::sdk::probe::traffic::ReadTraffic;
 use crate::sdk::prober::ProbeContext;
 use crate::sdk::traits::{AnyProbe, ParameterError};
@@ -18,8 +18,8 @@ impl Router for HealthSwitchSet {
         None
     }
 
-    fn calls_per_read(&self) -> Option<(LimitedApi, u64)> {
-        None
+    fn reads(&self) -> Vec<ApiRead> {
+        Vec::new()
     }
 
     fn is_local(&self) -> bool {

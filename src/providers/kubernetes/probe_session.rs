@@ -14,7 +14,7 @@ use tokio_util::task::AbortOnDropHandle;
 use url::form_urlencoded::Serializer;
 
 use super::client::{self, CREDENTIALS_REJECTED, cache};
-use crate::sdk::clients::{Api, Clients, Failure};
+use crate::sdk::clients::{Clients, Failure, LimitedApi};
 use crate::sdk::config::KubernetesCluster;
 use crate::sdk::failure::{find_cause, format_error_chain, one_line};
 use crate::sdk::host::watched_files::Fingerprint;
@@ -25,7 +25,7 @@ use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::connection_cache::reuse_or_connect;
 use crate::sdk::prober::resolver::NameResolver;
 use crate::sdk::prober::stage::{Stage, in_stage};
-use crate::sdk::prober::{ProbeContext, classify, wait_for_rate_limit};
+use crate::sdk::prober::{ProbeContext, classify, wait_for_budget};
 use kernel::model::{CauseKind, HumanDuration};
 
 /// Age at which a replacement client is built. kube would run the plugin itself a minute before the token expires, and
@@ -176,7 +176,7 @@ impl Session {
     pub async fn readyz(&self, max_latency: Option<HumanDuration>) -> Result<Duration, ProbeError> {
         let deadline = self.deadline();
         let connection = in_stage(Stage::Secret, self.connection()).await?;
-        wait_for_rate_limit(&self.clients, Api::Kubernetes, deadline).await?;
+        wait_for_budget(&self.clients, LimitedApi::kubernetes(&self.cluster), deadline).await?;
         if let (Some((host, port)), None) = (&connection.host, &connection.proxy) {
             // A pooled connection would hide that the name is gone.
             self.names.lookup_port(host, *port).await?;
@@ -200,7 +200,7 @@ impl Session {
     /// Returns a [`ProbeError`]. Only `not_found` is attributed to the target; all others are local.
     pub async fn get_json(&self, path: &str, permission: &str, deadline: Instant) -> Result<Value, ProbeError> {
         let connection = in_stage(Stage::Secret, self.connection()).await?;
-        wait_for_rate_limit(&self.clients, Api::Kubernetes, deadline).await?;
+        wait_for_budget(&self.clients, LimitedApi::kubernetes(&self.cluster), deadline).await?;
         let response =
             in_stage(Stage::ControlPlane, self.get(&connection, path)).await.map_err(as_control_plane_fault)?;
         parse_object(&response, permission)

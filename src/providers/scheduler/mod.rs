@@ -26,7 +26,7 @@
 mod schedule;
 mod spec;
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -38,6 +38,8 @@ use tokio_util::sync::CancellationToken;
 
 use self::schedule::{Schedule, Slot, SlotId};
 pub use self::spec::{Pace, ProbeSpec};
+use crate::sdk::clients::budget::ROUTINE_INTERVAL;
+use crate::sdk::clients::demand::Demand;
 use crate::sdk::prober::recheck::RecheckQueue;
 pub use crate::sdk::prober::recheck::RecheckTrigger;
 use crate::sdk::sync::lock;
@@ -213,6 +215,8 @@ pub struct Scheduler<E = SchedulerEvent> {
     events: mpsc::Sender<E>,
     cancel: CancellationToken,
     schedule: Schedule,
+    /// The requested attempts that have yet to start.
+    requested: BTreeSet<ProbeName>,
     running: JoinSet<AttemptResult>,
     in_flight: HashMap<Id, InFlight>,
     backlog: VecDeque<E>,
@@ -254,6 +258,7 @@ impl<E: From<SchedulerEvent> + Send + 'static> Scheduler<E> {
             events,
             cancel,
             schedule: Schedule::new(Instant::now()),
+            requested: BTreeSet::new(),
             running: JoinSet::new(),
             in_flight: HashMap::new(),
             backlog: VecDeque::new(),
@@ -311,8 +316,10 @@ impl<E: From<SchedulerEvent> + Send + 'static> Scheduler<E> {
                 Wakeup::Other => {}
             }
             self.process_inbox(now);
+            self.start_requested(now);
             is_busy = (0..MAX_STARTS_PER_BATCH)
                 .all(|_| self.schedule.pop_due(now).map(|due| self.start(due, StartReason::Scheduled, now)).is_some());
+            is_busy |= !self.requested.is_empty();
             if self.flush_at.is_some_and(|deadline| deadline <= now) && !self.channel_full {
                 self.flush();
             }
@@ -383,17 +390,23 @@ impl<E: From<SchedulerEvent> + Send + 'static> Scheduler<E> {
         for (name, pace) in inbox.paces {
             self.schedule.set_pace(&name, pace, now);
         }
-        for name in inbox.requested {
-            if let Some(slot_id) = self.schedule.slot_id(&name) {
-                self.start(slot_id, StartReason::Requested, now);
-            }
-        }
+        self.requested.extend(inbox.requested);
         for name in inbox.rechecks {
             let Some(slot_id) = self.schedule.slot_id(&name) else { continue };
             let Some(slot) = self.schedule.get_mut(slot_id) else { continue };
             if slot.last_recheck.is_none_or(|last| now.saturating_duration_since(last) >= slot.spec.interval) {
                 slot.last_recheck = Some(now);
                 self.start(slot_id, StartReason::Scheduled, now);
+            }
+        }
+    }
+
+    /// Thousands at once would hold up this thread for so long that it counts as a stall.
+    fn start_requested(&mut self, now: Instant) {
+        for _ in 0..MAX_STARTS_PER_BATCH {
+            let Some(name) = self.requested.pop_first() else { return };
+            if let Some(slot_id) = self.schedule.slot_id(&name) {
+                self.start(slot_id, StartReason::Requested, now);
             }
         }
     }
@@ -410,13 +423,17 @@ impl<E: From<SchedulerEvent> + Send + 'static> Scheduler<E> {
             return;
         }
         let (name, probe, timeout) = (slot.spec.name.clone(), Arc::clone(&slot.spec.probe), slot.spec.timeout);
+        // Whoever sets a shorter interval wants a call for each attempt.
+        let is_routine =
+            reason == StartReason::Scheduled && slot.spec.fast_interval.min(slot.spec.interval) >= ROUTINE_INTERVAL;
+        let demand = if is_routine { Demand::Routine } else { Demand::Fresh };
         slot.record_start(now);
         self.stats.started += 1;
         let attempt = {
             let probe = Arc::clone(&probe);
             async move {
                 let started = Instant::now();
-                let observation = crate::sdk::prober::run_attempt(&*probe, timeout).await;
+                let observation = demand.scope(crate::sdk::prober::run_attempt(&*probe, timeout)).await;
                 (started, Instant::now(), observation)
             }
         };

@@ -27,6 +27,9 @@ const MIN_INTERVAL: Duration = Duration::from_millis(10);
 /// Upper bound of every interval. Less than daily is not monitoring, and clock arithmetic must not overflow.
 const MAX_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
+/// The phase of all probes that share their reads, so that one call answers many.
+const SHARED_PHASE: Duration = Duration::from_millis(500);
+
 /// One probe on the schedule.
 pub(super) struct Slot {
     /// The probe and its timing.
@@ -215,7 +218,7 @@ impl Schedule {
 
     fn next_regular_start(&self, spec: &ProbeSpec, now: Instant) -> Instant {
         let interval = spec.interval.clamp(MIN_INTERVAL, MAX_INTERVAL);
-        let phase = phase(&spec.name, interval);
+        let phase = if spec.probe.shares_reads() { SHARED_PHASE.min(interval) } else { phase(&spec.name, interval) };
         let grid = self.grid.filter(|grid| *grid * 10 <= interval);
         let first = self.base + grid.map_or(phase, |grid| round_up(phase, grid).min(interval));
         if first > now { first } else { next_after(first, interval, now) }

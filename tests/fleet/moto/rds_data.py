@@ -101,13 +101,16 @@ def metric_data(call, body):
         return None
     period = DELAYS["cloudwatch_period"]
     end = (time.time() - DELAYS["cloudwatch_delay"]) // period * period
-    with LOCK:
-        named = (i for region, id, i in instances() if region == call["region"] and i.is_replica and id.encode() in body)
-        lags = [max(0.0, end - CUT_AT.get(replica.dbi_resource_id, end)) for replica in named]
-    lags = lags[:1] if b"ReplicaLag" in body else [0.0]
-    result = {"Id": "lag", "StatusCode": "Complete", "Timestamps": [(float(end - period),) for _ in lags], "Values": lags}
+    results = []
+    for query in body.split(b"\x62Id")[1:]:
+        with LOCK:
+            named = (i for region, id, i in instances() if region == call["region"] and i.is_replica and id.encode() in query)
+            lags = [max(0.0, end - CUT_AT.get(replica.dbi_resource_id, end)) for replica in named]
+        lags = lags[:1] if b"ReplicaLag" in query else [0.0]
+        name, times = query[1:][: query[0] - 0x60].decode(), [(float(end - period),) for _ in lags]
+        results.append({"Id": name, "StatusCode": "Complete", "Timestamps": times, "Values": lags})
     headers = [("Content-Type", "application/cbor"), ("smithy-protocol", "rpc-v2-cbor")]
-    return "200 OK", headers, cbor({"MetricDataResults": [result]})
+    return "200 OK", headers, cbor({"MetricDataResults": results})
 
 
 def create_read_replica(original):

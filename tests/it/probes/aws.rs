@@ -16,8 +16,7 @@ use crate::actions::{CANARY, WAIT_TIMEOUT, aws_clients};
 use crate::fleet::aws::api::db_arn;
 use crate::fleet::aws::cbor::AwsCbor;
 use crate::fleet::aws::moto::{Fault, FaultKind, Moto, SECRET_KEY};
-use crate::fleet::merged;
-use crate::fleet::port;
+use crate::fleet::{merged, port};
 use kernel::model::{CauseKind, Health, ProbeObservation};
 
 const EAST: &str = "us-east-1";
@@ -225,11 +224,12 @@ async fn probes_share_rate_limit_with_plans() -> Result<()> {
     let clients = Arc::new(Clients::new(&limits).with_aws(Box::new(adjust)));
     let shop =
         aws_probe_with_timeout(&clients, SHORT_TIMEOUT, json!({ "rds": { "region": EAST, "instance": "shop" } }));
-    // A plan takes this second's only call before the probe does.
-    clients.pace(providers::sdk::clients::Api::Rds, std::time::Instant::now() + WAIT_TIMEOUT).await?;
-    let observation = run_attempt(&*shop, SHORT_TIMEOUT).await;
+    // A plan's reads take this second's only call before the probe does.
+    let promote = json!({ "region": EAST, "instance": "other", "service": "shop" });
+    let step = crate::actions::ActionUnderTest::new("rds.promote_read_replica", promote, &clients);
+    let (_, observation) = tokio::join!(biased; step.observe(), run_attempt(&*shop, SHORT_TIMEOUT));
     assert_observed(&observation, Health::Unknown, CauseKind::LocalThrottled);
-    assert!(moto.calls_of("DescribeDBInstances").await?.is_empty(), "AWS was asked without a place in the limit");
+    assert_eq!(moto.calls_of("DescribeDBInstances").await?.len(), 1, "AWS was asked without a place in the limit");
     Ok(())
 }
 

@@ -27,7 +27,7 @@ pub fn aws_probe(port: u16, value: Value) -> Arc<dyn AnyProbe> {
 fn publish_datapoint(cloudwatch: &AwsCbor, value: f64) {
     let now = jiff::Timestamp::now().as_second();
     let times = [now - 160, now - 100].map(|time| json!({ "$time": time }));
-    let result = json!({ "Id": "m1", "Timestamps": times, "Values": [0.0, value], "StatusCode": "Complete" });
+    let result = json!({ "Id": "lag", "Timestamps": times, "Values": [0.0, value], "StatusCode": "Complete" });
     cloudwatch.set("GetMetricData", json!({ "MetricDataResults": [result] }));
 }
 

@@ -14,12 +14,13 @@ use crate::cli::render::setup::aws_timing::aws_timing_notes;
 use crate::cli::render::setup::check::{merge_directions, objectives, render_objectives};
 use crate::cli::render::style::Tone;
 use crate::config::Loaded;
+use crate::config::api_load::{ApiLoad, region_outlooks};
 use crate::readiness::locations::Locator;
 use kernel::model::time_format::format_span;
 use kernel::model::{Mode, ServiceName, Settings};
 use kernel::plan::layout::Shortfall;
 use kernel::plan::{
-    Units, cache_time_of, delayed_recoveries, left_region, pause_of_switchover, predict_regions, recovery_budgets,
+    Units, cache_time_of, delayed_recoveries, left_region, pause_of_switchover, recovery_budgets,
 };
 use kernel::wording::names::PlanNames;
 use providers::loader;
@@ -38,13 +39,15 @@ pub fn check(global: &Global, inspect: bool, explain: bool) -> Result<(), Failur
     let unknown_users = if inspect { unknown_names(&loaded) } else { Vec::new() };
     let settings = &loaded.settings;
     let budgets = recovery_budgets(settings);
-    let (objectives, regions) = (objectives(settings, &budgets), predict_regions(settings, &budgets, record_ttl));
+    let (objectives, regions) = (objectives(settings, &budgets), region_outlooks(&loaded, &budgets));
     let mut notes = Vec::from_iter(resolver_note(&loaded));
     notes.extend(pause_note(settings));
     notes.extend(aws_timing_notes(&loaded, &budgets));
     notes.extend(layout_notes(&loaded));
     notes.extend(unit_notes(&loaded));
     notes.extend(waves_note(settings));
+    let api_load = ApiLoad::predict(&loaded);
+    notes.extend(api_notes(&api_load));
     let receivers: Vec<&str> = loaded.file.notify.keys().map(String::as_str).collect();
     let explanations = if explain {
         crate::cli::render::setup::narrative::describe_scenarios(settings, &objectives, &receivers)
@@ -60,6 +63,7 @@ pub fn check(global: &Global, inspect: bool, explain: bool) -> Result<(), Failur
             "unknown_names": unknown_users,
             "scenarios": objectives,
             "regions": regions,
+            "api_load": api_load,
             "notes": notes,
             "explanations": explanations,
         }));
@@ -202,6 +206,25 @@ fn access_lists(loaded: &Loaded) -> AccessLists {
         approvers: control.approvers.clone(),
         linked: loaded.file.notify.values().filter_map(|receiver| receiver.approver.clone()).collect(),
     }
+}
+
+/// Says what the probes take of the APIs' limits, and what that costs.
+fn api_notes(load: &ApiLoad) -> Vec<String> {
+    let mut notes = Vec::new();
+    if !load.calls_per_hour.is_empty() {
+        let calls: Vec<String> = load.calls_per_hour.iter().map(|(api, calls)| format!("{api} {calls}")).collect();
+        notes.push(format!("Calls an hour to watch databases and traffic: {}.", calls.join(", ")));
+    }
+    if load.usd_per_month > 0.0 {
+        notes.push(format!("CloudWatch bills about {:.2} USD a month for the lag.", load.usd_per_month));
+    }
+    for (api, every) in &load.slowed {
+        notes.push(format!(
+            "To stay within the limit of {api}, each resource is read only every {}.",
+            format_span(every.get())
+        ));
+    }
+    notes
 }
 
 #[cfg(test)]

@@ -12,7 +12,6 @@ mod old_region;
 mod one_active;
 mod outline;
 mod output;
-mod pacing;
 mod parts;
 mod plan;
 mod service;

@@ -74,9 +74,7 @@ impl Output {
     }
 
     /// Merges the tables into `root`, and returns the order of the steps. Keys that the user wrote take precedence.
-    pub(super) fn merge_into(mut self, root: &mut Map<String, Value>) -> Order {
-        let probes = self.tables.iter_mut().filter(|((section, _), _)| *section == "probes").map(|(_, probe)| probe);
-        super::pacing::spread(probes.collect(), root.get("limits").unwrap_or(&Value::Null));
+    pub(super) fn merge_into(self, root: &mut Map<String, Value>) -> Order {
         for ((section, name), table) in self.tables {
             if let Value::Object(section) = root.entry(section).or_insert_with(|| json!({})) {
                 merge_defaults(section.entry(name).or_insert(Value::Null), table);

@@ -4,7 +4,6 @@ use std::sync::LazyLock;
 
 use serde_json::{Map, Value, json};
 
-use super::pacing;
 use super::parts::{self, DeclaredPart, Move};
 use crate::config::additions::released_part;
 use crate::config::deserialize::{from_table, read_table};
@@ -175,8 +174,7 @@ impl<'a> Service<'a> {
         let inherits_rpo = self.context.severities.get(severity).is_some_and(|table| table.get("rpo").is_some());
         if self.has(Tier::Database) && declaration.rpo.is_none() && !inherits_rpo {
             let message = "`rpo` is missing: a service with a database must limit the data that a failover may lose";
-            let is_read_from_api =
-                |part: &DeclaredPart| part.probe(0).is_some_and(|probe| !pacing::api_calls(&probe).is_empty());
+            let is_read_from_api = |part: &DeclaredPart| part.probe(0).is_some_and(|probe| calls_cloud_api(&probe));
             let fix = match self.parts_of(Tier::Database).any(is_read_from_api) {
                 true => "add `rpo = \"10m\"`. CloudWatch cannot prove a loss of seconds; that takes a login (`url`)",
                 false => "add `rpo = \"10s\"`",
@@ -345,4 +343,9 @@ fn validate_aws_regions(declaration: &Declaration, at: &Path, report: &mut Repor
             report.error("unknown_name", &at.index(index), message, format!("did you mean `{meant}`?"));
         }
     }
+}
+
+fn calls_cloud_api(probe: &Value) -> bool {
+    let probe = from_table::<Probe>(&released_part(probe, &["probes", "*"]));
+    probe.is_ok_and(|probe| probe.kinds().iter().any(|kind| kind.cloud_limit().is_some()))
 }

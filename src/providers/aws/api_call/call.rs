@@ -35,7 +35,7 @@ impl Call {
             request.headers.push(("content-type", "application/xml".into()));
             request.headers.extend(current.etag.map(|etag| ("if-match", etag)));
         }
-        let region = self.clients.paced_aws(&self.params.region, deadline).await?;
+        let region = self.clients.paced(&request.service, &self.params.region, deadline).await?;
         request.sign(&self.clients, &region, deadline).await
     }
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::settings::ArcRoutingControl;
 use crate::sdk::action::router::{ASSUMED_TTL, Rewrite, Router};
-use crate::sdk::clients::Clients;
-use crate::sdk::clients::limited_api::LimitedApi;
+use crate::sdk::clients::api_read::ApiRead;
+use crate::sdk::clients::{Clients, LimitedApi};
 use crate::sdk::probe::traffic::ReadTraffic;
 use crate::sdk::prober::ProbeContext;
 use crate::sdk::traits::{AnyProbe, ParameterError};
@@ -16,8 +16,8 @@ impl Router for ArcRoutingControl {
         Some(ASSUMED_TTL)
     }
 
-    fn calls_per_read(&self) -> Option<(LimitedApi, u64)> {
-        Some((LimitedApi::Aws, 2))
+    fn reads(&self) -> Vec<ApiRead> {
+        self.states.keys().map(|control| ApiRead::new(LimitedApi::global("arc"), "controls", control, 1)).collect()
     }
 
     fn is_local(&self) -> bool {

@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::{ArcRoutingControl, ArcState, control_name};
 use crate::aws;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
-use crate::sdk::clients::{Api, Clients, Failure, FailureKind};
+use crate::sdk::clients::{Clients, Failure, FailureKind, LimitedApi};
 use crate::sdk::failure::WriteFailure;
 use crate::sdk::probe::traffic::{ReadTraffic, Traffic};
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
@@ -103,9 +103,9 @@ impl SetRoutingControls {
     async fn fetch_states(&self, client: &Client, deadline: Instant) -> Result<States, Failure> {
         let mut states = States::new();
         for arn in self.params.states.keys() {
-            self.clients.pace(Api::Aws, deadline).await?;
             let request = client.get_routing_control_state().routing_control_arn(arn);
-            let response = aws::read("arc GetRoutingControlState", deadline, request.send()).await?;
+            let (api, operation) = (LimitedApi::global("arc"), "arc GetRoutingControlState");
+            let response = aws::read_shared(&self.clients, api, operation, arn, deadline, || request.send()).await?;
             let state = match response.routing_control_state() {
                 RoutingControlState::On => ArcState::On,
                 RoutingControlState::Off => ArcState::Off,
@@ -132,7 +132,7 @@ impl SetRoutingControls {
         });
         let entries: Result<Vec<_>, _> = entries.collect();
         let entries = entries.map_err(|error| Failure::refused(format!("not sent: {error}")))?;
-        self.clients.pace(Api::Aws, deadline).await?;
+        self.clients.budget(LimitedApi::global("arc")).wait(deadline).await?;
         let overrides = &self.params.overrides;
         let deadline = deadline.min(Instant::now() + ENDPOINT_TIMEOUT * 2);
         let request = endpoint
@@ -157,6 +157,8 @@ fn describe_states(states: &States) -> String {
 }
 
 impl ReadTraffic for SetRoutingControls {
+    const SHARES_READS: bool = true;
+
     async fn read_traffic(&self, deadline: Instant) -> Result<Traffic, Failure> {
         let (states, _) = self.read(deadline).await?;
         let mut opened = self.params.states.iter().filter(|(_, state)| **state == ArcState::On);

@@ -7,6 +7,7 @@ use aws_sdk_autoscaling::Client;
 use futures::future::BoxFuture;
 
 use super::AutoscalingSetDesired;
+use super::listing::has_policy;
 use super::set_desired::SetDesired;
 use crate::aws;
 use crate::sdk::action::autoscaler::release::{ReleaseMinimum, ScaleToMinimum};
@@ -68,7 +69,7 @@ struct Group(SetDesired);
 
 impl Group {
     async fn client(&self, deadline: Instant) -> Result<Client, Failure> {
-        Ok(self.0.clients.paced_aws(&self.0.params.region, deadline).await?.api(Client::new))
+        Ok(self.0.clients.paced("autoscaling", &self.0.params.region, deadline).await?.api(Client::new))
     }
 }
 
@@ -78,9 +79,8 @@ impl Autoscaler for Group {
     async fn find(&self, deadline: Instant) -> Result<Option<AutoscalerState<()>>, Failure> {
         let (name, group) = (&self.0.params.group, self.0.fetch_group(deadline).await?);
         let bounds = Bounds { min: group.min_size().unwrap_or(0), max: group.max_size().unwrap_or(i32::MAX) };
-        let request = self.client(deadline).await?.describe_policies().auto_scaling_group_name(name);
-        let scales_in = match aws::read("autoscaling DescribePolicies", deadline, request.send()).await {
-            Ok(response) => response.scaling_policies().iter().any(|policy| policy.enabled() != Some(false)),
+        let scales_in = match has_policy(&self.0.clients, &self.0.params.region, name, deadline).await {
+            Ok(has_policy) => has_policy,
             // The limits must change whether or not there is a policy.
             Err(_) if !(bounds.min..=bounds.max).contains(&self.0.desired) => false,
             Err(failure) => return Err(failure),

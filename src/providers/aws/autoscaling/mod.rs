@@ -2,6 +2,8 @@
 
 #[cfg(feature = "autoscaling")]
 mod limits;
+#[cfg(feature = "autoscaling")]
+mod listing;
 mod part;
 #[cfg(feature = "autoscaling")]
 mod set_desired;

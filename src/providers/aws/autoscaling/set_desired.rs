@@ -8,6 +8,7 @@ use aws_sdk_autoscaling::types::{AutoScalingGroup, Instance, LifecycleState, Sca
 use serde_json::Value;
 
 use super::AutoscalingSetDesired;
+use super::listing::find_group;
 use crate::aws;
 use crate::aws::serving::{healthy_targets, required_count};
 use crate::sdk::action::autoscaler::{EPOCH_TAG, TAG_TIMEOUT, warn_if_untagged};
@@ -37,12 +38,7 @@ impl SetDesired {
 
     pub(super) async fn fetch_group(&self, deadline: Instant) -> Result<AutoScalingGroup, Failure> {
         let AutoscalingSetDesired { region, group, .. } = &self.params;
-        let client = self.clients.paced_aws(region, deadline).await?;
-        let request =
-            client.api(aws_sdk_autoscaling::Client::new).describe_auto_scaling_groups().auto_scaling_group_names(group);
-        let response = aws::read("autoscaling DescribeAutoScalingGroups", deadline, request.send()).await?;
-        let asg = response.auto_scaling_groups.unwrap_or_default().into_iter().next();
-        // An unknown name yields an empty list, not an error.
+        let asg = find_group(&self.clients, region, group, deadline).await?;
         let asg = asg.ok_or_else(|| Failure::refused(format!("there is no Auto Scaling group {group} in {region}")))?;
         match asg.status() {
             Some(status) => Err(Failure::refused(format!("{group}: {status}"))),
@@ -61,7 +57,7 @@ impl SetDesired {
     pub(super) async fn claim(&self, context: &ActionContext, deadline: Instant) -> ActionResult<AutoScalingGroup> {
         let asg = self.fetch_unless_fenced(context, deadline).await?;
         if tagged_epoch(&asg) != context.epoch.0 {
-            let client = self.clients.paced_aws(&self.params.region, deadline).await?;
+            let client = self.clients.paced("autoscaling", &self.params.region, deadline).await?;
             let tag = self.tag(EPOCH_TAG, &context.epoch.to_string());
             let request = client.api(aws_sdk_autoscaling::Client::new).create_or_update_tags().tags(tag);
             let permit = context.acquire_permit()?;
@@ -132,7 +128,7 @@ impl SetDesired {
         if total(&in_service) >= self.desired || asg.instances().iter().any(is_starting) {
             return None;
         }
-        let client = self.clients.paced_aws(&self.params.region, deadline).await.ok()?;
+        let client = self.clients.paced("autoscaling", &self.params.region, deadline).await.ok()?;
         let request = client.api(aws_sdk_autoscaling::Client::new).describe_scaling_activities();
         // Activities in progress come first, and then the newest.
         let request = request.auto_scaling_group_name(&self.params.group).max_records(1);
@@ -147,7 +143,7 @@ impl SetDesired {
 
     /// Sets the desired capacity, which must be within the group's limits.
     async fn set_capacity(&self, context: &ActionContext, desired: i32, deadline: Instant) -> ActionResult<Applied> {
-        let client = self.clients.paced_aws(&self.params.region, deadline).await?;
+        let client = self.clients.paced("autoscaling", &self.params.region, deadline).await?;
         let request = client
             .api(aws_sdk_autoscaling::Client::new)
             .set_desired_capacity()

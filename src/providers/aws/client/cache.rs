@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use super::region::{ConfigHook, Region};
-use crate::sdk::clients::{Api, Clients, Failure};
+use crate::sdk::clients::{Clients, Failure, LimitedApi};
 use crate::sdk::config::values::arn::Partition;
 use crate::sdk::sync::lock;
 use kernel::model::AwsRole;
@@ -74,8 +74,13 @@ impl Clients {
     /// # Errors
     /// See [`Self::aws`] and [`Self::pace`]. No call was made.
     pub async fn paced_aws(&self, region: &str, deadline: Instant) -> Result<Arc<Region>, Failure> {
+        self.paced("aws", region, deadline).await
+    }
+
+    /// Returns the clients of an AWS region once the limit of `service` there allows one call.
+    pub(crate) async fn paced(&self, service: &str, region: &str, deadline: Instant) -> Result<Arc<Region>, Failure> {
         let client = self.aws(region, deadline).await?;
-        self.pace(Api::Aws, deadline).await?;
+        self.budget(LimitedApi::aws(service, region)).wait(deadline).await?;
         Ok(client)
     }
 }

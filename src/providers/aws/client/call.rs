@@ -9,7 +9,8 @@ use aws_sdk_rds::error::{ProvideErrorMetadata, SdkError};
 
 use super::classify::classify;
 use crate::sdk::action::phases::READ_TIMEOUT;
-use crate::sdk::clients::Clients;
+use crate::sdk::clients::reader::{Batching, CALL_TIMEOUT};
+use crate::sdk::clients::{Clients, LimitedApi};
 use crate::sdk::failure::{Failure, WriteFailure};
 use crate::sdk::traits::Permit;
 
@@ -96,6 +97,24 @@ pub(crate) fn read<T: ReadOutput, E: ProvideErrorMetadata + Error + Send + Sync 
     request: impl Future<Output = Result<T, SdkError<E, HttpResponse>>>,
 ) -> impl Future<Output = Result<T, Failure>> {
     send(operation, deadline, request)
+}
+
+/// Like [`read`], once for all who ask for `key` at the same time. It waits for the rate limit.
+pub(crate) async fn read_shared<T, E, F>(
+    clients: &Clients,
+    api: LimitedApi,
+    operation: &'static str,
+    key: &str,
+    deadline: Instant,
+    request: impl FnOnce() -> F + Send + 'static,
+) -> Result<T, Failure>
+where
+    T: ReadOutput + Clone + Send + Sync + 'static,
+    E: ProvideErrorMetadata + Error + Send + Sync + 'static,
+    F: Future<Output = Result<T, SdkError<E, HttpResponse>>> + Send + 'static,
+{
+    let call = async move { Box::pin(read(operation, Instant::now() + CALL_TIMEOUT, request())).await };
+    clients.reader(api, operation, "", Batching::Never).get_alone(key, deadline, call).await
 }
 
 /// Sends a request that changes something. Acquire the permit after waiting for the rate limit.

@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 
 use super::region::Region;
 use super::signed::{Reply, Request, SignedRequest};
-use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::clients::reader::{Batching, CALL_TIMEOUT};
+use crate::sdk::clients::{Clients, Failure, LimitedApi};
 
 /// An unsigned request that changes nothing.
 pub(crate) struct ReadRequest(Request);
@@ -75,10 +76,18 @@ impl ReadRequest {
         self.0.sign(clients, region, deadline).await.map(SignedRead)
     }
 
-    /// Waits for the rate limit, then signs and sends the request.
+    /// Waits for the rate limit, then signs and sends the request, once for all who make it at the same time.
     pub(crate) async fn fetch(self, clients: &Clients, region: &str, deadline: Instant) -> Result<Reply, Failure> {
-        let region = clients.paced_aws(region, deadline).await?;
-        self.sign(clients, &region, deadline).await?.send(deadline).await
+        let Request { service, operation, .. } = &self.0;
+        let reader =
+            clients.reader(LimitedApi::aws(service, region), &format!("{service} {operation}"), "", Batching::Never);
+        let (key, region) = (format!("{:?}", self.0), clients.aws(region, deadline).await?);
+        let clients = clients.acting_as(clients.role());
+        let call = async move {
+            let deadline = Instant::now() + CALL_TIMEOUT;
+            self.sign(&clients, &region, deadline).await?.send(deadline).await
+        };
+        reader.get_alone(&key, deadline, call).await
     }
 }
 

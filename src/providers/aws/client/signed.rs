@@ -188,6 +188,7 @@ pub struct SignedRequest {
 }
 
 /// A successful response.
+#[derive(Clone)]
 pub struct Reply {
     /// The raw body.
     pub text: String,

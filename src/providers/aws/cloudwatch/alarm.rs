@@ -14,7 +14,6 @@ use crate::{CauseRow, ProbeParameters, Requirements};
 use kernel::model::{CauseKind, HumanDuration, ProbeObservation};
 
 use crate::aws::probe_client::AwsProbeClient;
-use crate::sdk::clients::Api;
 use crate::sdk::failure::one_line;
 use crate::sdk::prober::classify::ProbeError;
 
@@ -38,7 +37,10 @@ impl ProbeParameters for CloudwatchAlarmProbe {
     }
 
     fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
-        Ok(Box::new(Alarm { account: AwsProbeClient::new(context, &self.region, Api::Aws), name: self.alarm.clone() }))
+        Ok(Box::new(Alarm {
+            account: AwsProbeClient::for_service(context, &self.region, "cloudwatch"),
+            name: self.alarm.clone(),
+        }))
     }
 }
 

@@ -9,7 +9,6 @@ use super::series::read_series;
 use super::settings::RESULT_ID;
 use super::{CloudwatchMetric, CloudwatchProbe};
 use crate::aws::probe_client::AwsProbeClient;
-use crate::sdk::clients::Api;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, down, unknown};
@@ -71,7 +70,7 @@ impl Cloudwatch {
         if config.metrics.iter().any(|metric| i32::try_from(metric.period.get().as_secs()).is_err()) {
             return Err(invalid("metrics", "the period is too long"));
         }
-        let account = AwsProbeClient::new(context, &config.region, Api::Aws);
+        let account = AwsProbeClient::for_service(context, &config.region, "cloudwatch");
         Ok(Self { account, config: config.clone(), period })
     }
 

@@ -2,22 +2,35 @@
 //! <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/USER_ReadRepl.Monitoring.html>
 //! <https://docs.aws.amazon.com/AmazonRDS/latest/AuroraUserGuide/aurora-global-database-monitoring.html>
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use aws_sdk_cloudwatch::Client;
 use aws_sdk_cloudwatch::primitives::DateTime;
-use aws_sdk_cloudwatch::types::{Dimension, Metric, MetricDataQuery, MetricStat};
+use aws_sdk_cloudwatch::types::{Dimension, Metric, MetricDataQuery, MetricDataResult, MetricStat};
 use jiff::Timestamp;
 
-use super::series::{Datapoint, read_series};
+use super::series::{Datapoint, to_series};
 use crate::aws;
-use crate::aws::probe_client::AwsProbeClient;
-use crate::sdk::clients::{Clients, Failure};
+use crate::aws::probe_client::{AwsProbeClient, for_probe};
+use crate::sdk::clients::reader::{Answers, Batch, Batching, Reader};
+use crate::sdk::clients::{Clients, Failure, LimitedApi};
 use crate::sdk::prober::classify::ProbeError;
 use kernel::model::Lag;
 
 pub(super) const NAMESPACE: &str = "AWS/RDS";
 /// Maximum age of the datapoints that are queried.
 const QUERY_WINDOW: Duration = Duration::from_secs(15 * 60);
+
+const OPERATION: &str = "cloudwatch GetMetricData";
+/// The most metrics that one call takes.
+/// <https://docs.aws.amazon.com/AmazonCloudWatch/latest/APIReference/API_GetMetricData.html>
+pub(crate) const METRICS_PER_CALL: usize = 500;
+/// Each read is billed, and there is one new datapoint a minute.
+const REUSE_FOR: Duration = Duration::from_secs(55);
+/// The successor of a datapoint of this age is overdue, and is looked for after half of that time.
+const OVERDUE_AGE: Duration = Duration::from_secs(170);
 
 /// A metric that measures how far a replica is behind its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,8 +81,37 @@ impl LagMetric {
         replica: &str,
         deadline: Instant,
     ) -> Result<Option<Lag>, ProbeError> {
-        let series = read_series(account, vec![self.query(replica)], query_window(), deadline).await?;
+        let AwsProbeClient { clients, region, .. } = account;
+        if let Some((series, age)) = self.reader(clients, region).last_for_routine(replica)
+            && let Some(lag) = series.first().and_then(|newest| self.reusable_lag(*newest, age))
+        {
+            return Ok(Some(lag));
+        }
+        let series = for_probe(self.fetch(clients, region, replica, deadline)).await?;
         Ok(series.first().and_then(|newest| self.lag(*newest, SystemTime::now())))
+    }
+
+    /// Returns the lag according to a datapoint that was read `age` ago, unless a newer one is expected.
+    fn reusable_lag(self, newest: Datapoint, age: Duration) -> Option<Lag> {
+        let is_overdue = SystemTime::try_from(newest.timestamp).ok()?.elapsed().is_ok_and(|age| age > OVERDUE_AGE);
+        let limit = if is_overdue { REUSE_FOR / 2 } else { REUSE_FOR };
+        if age < limit { self.lag(newest, SystemTime::now()) } else { None }
+    }
+
+    fn reader(self, clients: &Clients, region: &str) -> Arc<Reader<Vec<Datapoint>>> {
+        clients.reader(LimitedApi::aws("cloudwatch", region), OPERATION, self.name(), Batching::Always)
+    }
+
+    /// Returns the datapoints of `replica`, the newest first.
+    async fn fetch(
+        self,
+        clients: &Clients,
+        region: &str,
+        replica: &str,
+        deadline: Instant,
+    ) -> Result<Vec<Datapoint>, Failure> {
+        let client = clients.aws(region, deadline).await?.api(Client::new);
+        self.reader(clients, region).get(replica, deadline, (self, client), fetch_batch).await
     }
 
     /// Returns the time up to which `replica` is proved to have all writes of its source.
@@ -80,30 +122,36 @@ impl LagMetric {
         replica: &str,
         deadline: Instant,
     ) -> Result<Option<Timestamp>, Failure> {
-        let client = clients.paced_aws(region, deadline).await?.api(aws_sdk_cloudwatch::Client::new);
-        let (start, end) = query_window();
-        let request = client.get_metric_data().metric_data_queries(self.query(replica)).start_time(start).end_time(end);
-        let response = aws::read("cloudwatch GetMetricData", deadline, request.send()).await?;
-        let now = SystemTime::now();
-        let points =
-            response.metric_data_results().iter().flat_map(|result| result.timestamps().iter().zip(result.values()));
-        let lags = points.filter_map(|(&timestamp, &value)| self.lag(Datapoint { timestamp, value }, now));
+        let (series, now) = (self.fetch(clients, region, replica, deadline).await?, SystemTime::now());
+        let lags = series.into_iter().filter_map(|point| self.lag(point, now));
         Ok(lags.map(|lag| lag.time).min().and_then(|lag| Timestamp::try_from(now.checked_sub(lag)?).ok()))
     }
 
-    fn query(self, replica: &str) -> MetricDataQuery {
+    fn query(self, id: &str, replica: &str) -> MetricDataQuery {
         let namespace = if self == Self::GlobalDatastore { "AWS/ElastiCache" } else { NAMESPACE };
         // The dimension is case-sensitive, and AWS stores identifiers in lower case.
         let dimension = Dimension::builder().name(self.dimension()).value(replica.to_ascii_lowercase()).build();
         let metric = Metric::builder().namespace(namespace).metric_name(self.name()).dimensions(dimension).build();
         let stat = MetricStat::builder().metric(metric).period(60).stat("Maximum").build();
-        MetricDataQuery::builder().id("lag").metric_stat(stat).return_data(true).build()
+        MetricDataQuery::builder().id(id).metric_stat(stat).return_data(true).build()
     }
 }
 
 fn query_window() -> (DateTime, DateTime) {
     let now = SystemTime::now();
     (DateTime::from(now.checked_sub(QUERY_WINDOW).unwrap_or(now)), DateTime::from(now))
+}
+
+async fn fetch_batch((metric, client): (LagMetric, Client), batch: Batch) -> Result<Answers<Vec<Datapoint>>, Failure> {
+    let ids = std::iter::once("lag".to_owned()).chain((2..).map(|number| format!("lag{number}")));
+    let replicas: BTreeMap<String, &String> = ids.zip(batch.first(METRICS_PER_CALL)).collect();
+    let queries = replicas.iter().map(|(id, replica)| metric.query(id, replica)).collect();
+    let (start, end) = query_window();
+    // A page holds 100,800 datapoints, far more than these are.
+    let request = client.get_metric_data().set_metric_data_queries(Some(queries)).start_time(start).end_time(end);
+    let response = aws::read(OPERATION, batch.deadline, request.send()).await?;
+    let answer = |result: &MetricDataResult| Some(((*replicas.get(result.id()?)?).clone(), to_series(result)));
+    Ok(response.metric_data_results().iter().filter_map(answer).collect())
 }
 
 #[cfg(test)]

@@ -3,9 +3,10 @@
 use std::time::Instant;
 
 use aws_sdk_cloudwatch::primitives::DateTime;
-use aws_sdk_cloudwatch::types::{MetricDataQuery, StatusCode};
+use aws_sdk_cloudwatch::types::{MetricDataQuery, MetricDataResult, StatusCode};
 
-use crate::aws::probe_client::AwsProbeClient;
+use crate::aws::probe_client::{AwsProbeClient, to_probe_error};
+use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::prober::classify::ProbeError;
 use kernel::model::CauseKind;
 
@@ -31,19 +32,21 @@ pub(super) async fn read_series(
         let message = format!("CloudWatch gives {count} series: write an `expression` that gives one");
         return Err(ProbeError::local(CauseKind::QueryFailed, message));
     };
+    to_series(result).map_err(to_probe_error)
+}
+
+/// Returns the datapoints of one result, the newest first.
+pub(super) fn to_series(result: &MetricDataResult) -> Result<Vec<Datapoint>, Failure> {
     match result.status_code() {
-        Some(StatusCode::InternalError) => {
-            Err(ProbeError::local(CauseKind::ControlPlane, "cloudwatch GetMetricData: an internal error"))
+        Some(StatusCode::InternalError) => Err(Failure::unknown("cloudwatch GetMetricData: an internal error")),
+        Some(StatusCode::Forbidden) => {
+            Err(Failure::new(FailureKind::Denied, "cloudwatch GetMetricData: access to the metric is denied"))
         }
-        Some(StatusCode::Forbidden) => Err(ProbeError::local(
-            CauseKind::LocalPermission,
-            "cloudwatch GetMetricData: access to the metric is denied",
-        )),
         // An expression that divides by zero is partial too. Only those datapoints are absent, and count as missing.
         Some(StatusCode::PartialData)
             if !result.messages().iter().any(|message| message.code() == Some("ArithmeticError")) =>
         {
-            Err(ProbeError::local(CauseKind::ControlPlane, "cloudwatch GetMetricData: the data is partial"))
+            Err(Failure::unknown("cloudwatch GetMetricData: the data is partial"))
         }
         _ => {
             let points = result.timestamps().iter().zip(result.values());

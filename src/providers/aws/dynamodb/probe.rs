@@ -5,7 +5,6 @@ use std::time::Instant;
 use super::DynamodbProbe;
 use crate::aws::client::read_request::ReadRequest;
 use crate::aws::probe_client::AwsProbeClient;
-use crate::sdk::clients::Api;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::failure::one_line;
@@ -49,7 +48,7 @@ pub(super) struct Dynamodb {
 
 impl Dynamodb {
     pub(super) fn new(config: &DynamodbProbe, context: &ProbeContext) -> Self {
-        Self { account: AwsProbeClient::new(context, &config.region, Api::Aws), config: config.clone() }
+        Self { account: AwsProbeClient::for_service(context, &config.region, "dynamodb"), config: config.clone() }
     }
 
     async fn check(&self) -> Result<Option<Cause>, ProbeError> {

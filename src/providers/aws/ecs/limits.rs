@@ -75,13 +75,13 @@ impl ScalableTarget {
     }
 
     async fn ecs_client(&self, deadline: Instant) -> Result<Client, Failure> {
-        Ok(self.0.clients.paced_aws(&self.0.params.region, deadline).await?.api(Client::new))
+        Ok(self.0.clients.paced("ecs", &self.0.params.region, deadline).await?.api(Client::new))
     }
 
     /// Signs the request that sets the limits.
     async fn sign_registration(&self, to: Bounds, deadline: Instant) -> Result<SignedRequest, Failure> {
         let input = for_task_count(json!({ "ResourceId": self.id(), "MinCapacity": to.min, "MaxCapacity": to.max }));
-        let region = self.0.clients.paced_aws(&self.0.params.region, deadline).await?;
+        let region = self.0.clients.paced("application-autoscaling", &self.0.params.region, deadline).await?;
         let request =
             Request::json("application-autoscaling", "1.1", "AnyScaleFrontendService.RegisterScalableTarget", &input);
         request.sign(&self.0.clients, &region, deadline).await

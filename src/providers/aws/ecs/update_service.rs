@@ -35,7 +35,7 @@ impl UpdateService {
 
     pub(super) async fn fetch_service(&self, deadline: Instant) -> Result<Service, Failure> {
         let EcsUpdateService { region, cluster, service, .. } = &self.params;
-        let client = self.clients.paced_aws(region, deadline).await?;
+        let client = self.clients.paced("ecs", region, deadline).await?;
         let request = client.api(aws_sdk_ecs::Client::new).describe_services().cluster(cluster).services(service);
         let response = aws::read("ecs DescribeServices", deadline, request.send()).await?;
         let failure_reason = response.failures().first().and_then(|failure| failure.reason().map(str::to_owned));
@@ -52,7 +52,7 @@ impl UpdateService {
     /// Returns the epoch that the service stores, and fails if it is higher than this run's. Returns `None` if its tags
     /// may not be read, or if it has an ARN of the old format and so no tags.
     async fn check_epoch(&self, context: &ActionContext, arn: &str, deadline: Instant) -> ActionResult<Option<u64>> {
-        let client = self.clients.paced_aws(&self.params.region, deadline).await?;
+        let client = self.clients.paced("ecs", &self.params.region, deadline).await?;
         let request = client.api(aws_sdk_ecs::Client::new).list_tags_for_resource().resource_arn(arn);
         let response = match aws::read("ecs ListTagsForResource", deadline, request.send()).await {
             Err(failure) if matches!(failure.kind, FailureKind::Denied | FailureKind::Refused) => return Ok(None),
@@ -67,7 +67,7 @@ impl UpdateService {
     /// Checks the epoch of the service, and then stores this run's.
     pub(super) async fn claim(&self, context: &ActionContext, arn: &str, deadline: Instant) -> ActionResult<()> {
         if self.check_epoch(context, arn, deadline).await?.is_some_and(|epoch| epoch != context.epoch.0) {
-            let client = self.clients.paced_aws(&self.params.region, deadline).await?;
+            let client = self.clients.paced("ecs", &self.params.region, deadline).await?;
             let tag = Tag::builder().key(EPOCH_TAG).value(context.epoch.to_string()).build();
             let request = client.api(aws_sdk_ecs::Client::new).tag_resource().resource_arn(arn).tags(tag);
             let permit = context.acquire_permit()?;
@@ -126,7 +126,7 @@ impl UpdateService {
         deadline: Instant,
     ) -> ActionResult<Applied> {
         let EcsUpdateService { region, cluster, service, .. } = &self.params;
-        let client = self.clients.paced_aws(region, deadline).await?;
+        let client = self.clients.paced("ecs", region, deadline).await?;
         let request = client
             .api(aws_sdk_ecs::Client::new)
             .update_service()

@@ -28,7 +28,7 @@ impl WaitCluster {
 
     async fn fetch_cluster(&self, context: &ActionContext) -> Result<Cluster, Failure> {
         let deadline = call_deadline(context, READ_TIMEOUT);
-        let client = self.clients.paced_aws(&self.params.region, deadline).await?;
+        let client = self.clients.paced("eks", &self.params.region, deadline).await?;
         let request = client.api(aws_sdk_eks::Client::new).describe_cluster().name(&self.params.cluster);
         let response = aws::read("eks DescribeCluster", deadline, request.send()).await?;
         response.cluster.ok_or_else(|| Failure::unknown("eks DescribeCluster: an answer without a cluster"))

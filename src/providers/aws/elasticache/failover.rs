@@ -7,6 +7,7 @@ use aws_sdk_elasticache::types::{AutomaticFailoverStatus, ReplicationGroup};
 use serde_json::Value;
 
 use super::ElasticacheFailover;
+use super::membership::fetch_group;
 use super::status::is_serving;
 use crate::aws;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
@@ -58,15 +59,9 @@ impl Failover {
     }
 
     async fn fetch_group(&self, deadline: Instant) -> Result<GroupState, Failure> {
-        let name = &self.params.replication_group;
-        let client = self.clients.paced_aws(&self.params.region, deadline).await?;
-        let request =
-            client.api(aws_sdk_elasticache::Client::new).describe_replication_groups().replication_group_id(name);
-        let response = aws::read("elasticache DescribeReplicationGroups", deadline, request.send()).await?;
-        let Some(group) = response.replication_groups().first() else {
-            return Err(Failure::unknown(format!("elasticache DescribeReplicationGroups: an empty list for {name}")));
-        };
-        self.group_state(group)
+        self.group_state(
+            &fetch_group(&self.clients, &self.params.region, &self.params.replication_group, deadline).await?,
+        )
     }
 
     fn group_state(&self, group: &ReplicationGroup) -> Result<GroupState, Failure> {
@@ -156,7 +151,11 @@ impl TryAction for Failover {
             return Err(Failure::retryable(format!("the primary of {name} is now {}", group.primary)).into());
         }
         self.check_preconditions(&group)?;
-        let client = self.clients.paced_aws(&self.params.region, deadline).await?.api(aws_sdk_elasticache::Client::new);
+        let client = self
+            .clients
+            .paced("elasticache", &self.params.region, deadline)
+            .await?
+            .api(aws_sdk_elasticache::Client::new);
         match &self.direction {
             Direction::From(_) => {
                 let request = client.test_failover().replication_group_id(name).node_group_id(group.shard_id);

@@ -104,7 +104,7 @@ impl TryAction for FailoverGlobal {
         if self.fetch_global(deadline).await?.is_promoted {
             return Err(Failure::retryable(format!("{replication_group} is now the primary")).into());
         }
-        let client = self.clients.paced_aws(region, deadline).await?;
+        let client = self.clients.paced("elasticache", region, deadline).await?;
         let request = client
             .api(aws_sdk_elasticache::Client::new)
             .failover_global_replication_group()

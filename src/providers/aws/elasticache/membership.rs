@@ -2,10 +2,10 @@
 
 use std::time::Instant;
 
-use aws_sdk_elasticache::types::{GlobalReplicationGroup, GlobalReplicationGroupMember};
+use aws_sdk_elasticache::types::{GlobalReplicationGroup, GlobalReplicationGroupMember, ReplicationGroup};
 
 use crate::aws;
-use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::clients::{Clients, Failure, LimitedApi};
 
 /// The role of a replication group in a global datastore.
 pub(super) enum Membership<'a> {
@@ -44,11 +44,27 @@ pub(super) async fn fetch_datastore(
     name: &str,
     deadline: Instant,
 ) -> Result<GlobalReplicationGroup, Failure> {
-    let client = clients.paced_aws(region, deadline).await?.api(aws_sdk_elasticache::Client::new);
+    let client = clients.aws(region, deadline).await?.api(aws_sdk_elasticache::Client::new);
     let request = client.describe_global_replication_groups().global_replication_group_id(name).show_member_info(true);
-    let response = aws::read("elasticache DescribeGlobalReplicationGroups", deadline, request.send()).await?;
+    let (api, operation) = (LimitedApi::aws("elasticache", region), "elasticache DescribeGlobalReplicationGroups");
+    let response = aws::read_shared(clients, api, operation, name, deadline, || request.send()).await?;
     let datastore = response.global_replication_groups.unwrap_or_default().into_iter().next();
     datastore.ok_or_else(|| {
         Failure::unknown(format!("elasticache DescribeGlobalReplicationGroups: an empty list for {name}"))
     })
+}
+
+/// Fetches a replication group.
+pub(super) async fn fetch_group(
+    clients: &Clients,
+    region: &str,
+    name: &str,
+    deadline: Instant,
+) -> Result<ReplicationGroup, Failure> {
+    let client = clients.aws(region, deadline).await?.api(aws_sdk_elasticache::Client::new);
+    let request = client.describe_replication_groups().replication_group_id(name);
+    let (api, operation) = (LimitedApi::aws("elasticache", region), "elasticache DescribeReplicationGroups");
+    let response = aws::read_shared(clients, api, operation, name, deadline, || request.send()).await?;
+    let group = response.replication_groups.unwrap_or_default().into_iter().next();
+    group.ok_or_else(|| Failure::unknown(format!("{operation}: an empty list for {name}")))
 }

@@ -6,12 +6,11 @@ use std::time::Instant;
 use aws_sdk_elasticache::types::{AutomaticFailoverStatus, NodeGroup, ReplicationGroup};
 
 use super::ElasticacheProbe;
-use super::membership::Membership;
+use super::membership::{Membership, fetch_datastore, fetch_group};
 use super::status::is_serving;
 use crate::aws::cloudwatch::replica_lag::LagMetric;
 use crate::aws::local_failover::LocalFailover;
-use crate::aws::probe_client::AwsProbeClient;
-use crate::sdk::clients::Api;
+use crate::aws::probe_client::{AwsProbeClient, for_probe};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::failure::one_line;
@@ -62,7 +61,7 @@ impl Elasticache {
     /// Creates the probe without calling AWS.
     pub(crate) fn new(config: &ElasticacheProbe, context: &ProbeContext) -> Self {
         Self {
-            account: AwsProbeClient::new(context, &config.region, Api::Aws),
+            account: AwsProbeClient::for_service(context, &config.region, "elasticache"),
             group: config.replication_group.clone(),
             region: config.region.clone(),
             datastore: config.global_replication_group.clone(),
@@ -71,17 +70,8 @@ impl Elasticache {
     }
 
     async fn check(&self, started: Instant) -> Result<ProbeObservation, ProbeError> {
-        let deadline = self.account.deadline();
-        let clients = self.account.clients(deadline).await?;
-        let request = clients
-            .api(aws_sdk_elasticache::Client::new)
-            .describe_replication_groups()
-            .replication_group_id(&self.group)
-            .send();
-        let response = self.account.fetch("elasticache DescribeReplicationGroups", deadline, request).await?;
-        let group = response.replication_groups().first().ok_or_else(|| {
-            ProbeError::local(CauseKind::ControlPlane, "elasticache DescribeReplicationGroups: an empty answer")
-        })?;
+        let deadline = self.account.read_deadline();
+        let group = &for_probe(fetch_group(&self.account.clients, &self.region, &self.group, deadline)).await?;
         let (health, latency) = (evaluate(&self.group, group), started.elapsed());
         let degraded = match health.map_err(ProbeObservation::from) {
             Ok(degraded) => degraded,
@@ -102,15 +92,9 @@ impl Elasticache {
         group: &ReplicationGroup,
         deadline: Instant,
     ) -> Result<ProbeFacts, ProbeError> {
-        const OPERATION: &str = "elasticache DescribeGlobalReplicationGroups";
-        let client = self.account.clients(deadline).await?.api(aws_sdk_elasticache::Client::new);
-        let request = client.describe_global_replication_groups().global_replication_group_id(name);
+        let datastore = for_probe(fetch_datastore(&self.account.clients, &self.region, name, deadline)).await;
         // The group exists, so a global datastore that is not found is no outage.
-        let response = self.account.fetch(OPERATION, deadline, request.show_member_info(true).send()).await;
-        let response = response.map_err(ProbeError::into_local)?;
-        let datastore = response.global_replication_groups().first();
-        let datastore = datastore
-            .ok_or_else(|| ProbeError::local(CauseKind::ControlPlane, format!("{OPERATION}: an empty answer")))?;
+        let datastore = &datastore.map_err(ProbeError::into_local)?;
         let primary = local_failover(group).add_to(ProbeFacts { role: Some(Role::Primary), ..ProbeFacts::default() });
         Ok(match Membership::of(datastore, &self.region, &self.group) {
             Membership::Primary => primary,
@@ -197,6 +181,10 @@ fn has_no_primary(shard: &NodeGroup) -> bool {
 }
 
 impl Prober for Elasticache {
+    fn shares_reads(&self) -> bool {
+        true
+    }
+
     async fn attempt(&self) -> ProbeObservation {
         self.check(Instant::now()).await.unwrap_or_else(ProbeObservation::from)
     }

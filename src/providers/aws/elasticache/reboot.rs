@@ -28,7 +28,7 @@ impl Reboot {
     }
 
     async fn fetch_cluster(&self, deadline: Instant) -> Result<CacheCluster, Failure> {
-        let client = self.clients.paced_aws(&self.params.region, deadline).await?;
+        let client = self.clients.paced("elasticache", &self.params.region, deadline).await?;
         let request = client
             .api(aws_sdk_elasticache::Client::new)
             .describe_cache_clusters()
@@ -77,7 +77,7 @@ impl TryAction for Reboot {
         if nodes.is_empty() {
             return Err(Failure::refused(format!("{} has no nodes", self.params.cluster)).into());
         }
-        let client = self.clients.paced_aws(&self.params.region, deadline).await?;
+        let client = self.clients.paced("elasticache", &self.params.region, deadline).await?;
         let request = client
             .api(aws_sdk_elasticache::Client::new)
             .reboot_cache_cluster()

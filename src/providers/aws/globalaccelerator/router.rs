@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::settings::GlobalacceleratorSetDial;
 use crate::sdk::action::router::{Rewrite, Router};
-use crate::sdk::clients::Clients;
-use crate::sdk::clients::limited_api::LimitedApi;
+use crate::sdk::clients::api_read::ApiRead;
+use crate::sdk::clients::{Clients, LimitedApi};
 use crate::sdk::probe::traffic::ReadTraffic;
 use crate::sdk::prober::ProbeContext;
 use crate::sdk::traits::{AnyProbe, ParameterError};
@@ -17,8 +17,8 @@ impl Router for GlobalacceleratorSetDial {
         None
     }
 
-    fn calls_per_read(&self) -> Option<(LimitedApi, u64)> {
-        Some((LimitedApi::Aws, 2))
+    fn reads(&self) -> Vec<ApiRead> {
+        vec![ApiRead::new(LimitedApi::global("globalaccelerator"), "groups", &self.endpoint_group, 1)]
     }
 
     fn is_local(&self) -> bool {

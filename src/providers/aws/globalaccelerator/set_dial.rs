@@ -11,7 +11,7 @@ use super::GlobalacceleratorSetDial;
 use super::settings::API_REGION;
 use crate::aws;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
-use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::clients::{Clients, Failure, LimitedApi};
 use crate::sdk::probe::traffic::{ReadTraffic, Traffic};
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
 use kernel::model::{Applied, Observed, Verified};
@@ -40,21 +40,25 @@ impl SetDial {
     }
 
     async fn client(&self, deadline: Instant) -> Result<Client, Failure> {
-        Ok(self.clients.paced_aws(API_REGION, deadline).await?.api(Client::new))
+        Ok(self.clients.paced("globalaccelerator", API_REGION, deadline).await?.api(Client::new))
     }
 
     async fn fetch_dial(&self, deadline: Instant) -> Result<f32, Failure> {
-        let request =
-            self.client(deadline).await?.describe_endpoint_group().endpoint_group_arn(&self.params.endpoint_group);
-        let response = aws::read("globalaccelerator DescribeEndpointGroup", deadline, request.send()).await?;
+        let (client, arn) =
+            (self.clients.aws(API_REGION, deadline).await?.api(Client::new), &self.params.endpoint_group);
+        let request = client.describe_endpoint_group().endpoint_group_arn(arn);
+        let operation = "globalaccelerator DescribeEndpointGroup";
+        let response = aws::read_shared(&self.clients, api(), operation, arn, deadline, || request.send()).await?;
         let group = response.endpoint_group().ok_or_else(|| Failure::unknown("the answer names no endpoint group"))?;
         Ok(group.traffic_dial_percentage().unwrap_or(DEFAULT_DIAL))
     }
 
     /// True if the accelerator has deployed the last change to all of its locations.
     async fn is_deployed(&self, deadline: Instant) -> Result<bool, Failure> {
-        let request = self.client(deadline).await?.describe_accelerator().accelerator_arn(&self.accelerator);
-        let response = aws::read("globalaccelerator DescribeAccelerator", deadline, request.send()).await?;
+        let (client, arn) = (self.clients.aws(API_REGION, deadline).await?.api(Client::new), &self.accelerator);
+        let request = client.describe_accelerator().accelerator_arn(arn);
+        let operation = "globalaccelerator DescribeAccelerator";
+        let response = aws::read_shared(&self.clients, api(), operation, arn, deadline, || request.send()).await?;
         Ok(response.accelerator().and_then(|accelerator| accelerator.status()) == Some(&AcceleratorStatus::Deployed))
     }
 
@@ -80,6 +84,8 @@ fn approx_eq(a: f32, b: f32) -> bool {
 }
 
 impl ReadTraffic for SetDial {
+    const SHARES_READS: bool = true;
+
     async fn read_traffic(&self, deadline: Instant) -> Result<Traffic, Failure> {
         let is_open = self.fetch_dial(deadline).await? > 0.0;
         // A step that closes the dial sends the traffic elsewhere.
@@ -140,4 +146,8 @@ impl TryAction for SetDial {
     fn verify_interval(&self) -> Duration {
         Duration::from_secs(1)
     }
+}
+
+fn api() -> LimitedApi {
+    LimitedApi::aws("globalaccelerator", API_REGION)
 }

@@ -7,7 +7,6 @@ use aws_sdk_health::types::{EventFilter, EventStatusCode, EventTypeCategory};
 
 use super::AwsHealthProbe;
 use crate::aws::probe_client::AwsProbeClient;
-use crate::sdk::clients::Api;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::failure::one_line;
@@ -88,7 +87,7 @@ impl AwsHealth {
         let deadline = Instant::now() + self.context.timeout;
         // Count the failure in advance, because an attempt that times out is dropped.
         let attempt = self.failed_attempts.fetch_add(1, Ordering::Relaxed);
-        let account = AwsProbeClient::new(&self.context, self.active_region(attempt, deadline).await, Api::Aws);
+        let account = AwsProbeClient::for_service(&self.context, self.active_region(attempt, deadline).await, "health");
         let clients = account.clients(deadline).await?;
         let request =
             clients.api(aws_sdk_health::Client::new).describe_events().filter(self.filter.clone()).max_results(10);

@@ -30,7 +30,7 @@ impl DeactivateAccessKey {
     }
 
     async fn client(&self, deadline: Instant) -> Result<Client, Failure> {
-        Ok(self.clients.paced_aws(self.params.api_region(), deadline).await?.api(Client::new))
+        Ok(self.clients.paced("iam", self.params.api_region(), deadline).await?.api(Client::new))
     }
 
     async fn fetch_status(&self, deadline: Instant) -> Result<StatusType, Failure> {

@@ -3,14 +3,20 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use aws_sdk_iam::operation::simulate_principal_policy::builders::SimulatePrincipalPolicyFluentBuilder;
 use aws_sdk_iam::types::{ContextEntry, ContextKeyTypeEnum, EvaluationResult, PolicyEvaluationDecisionType};
 
 use crate::aws::client::Region;
-use crate::sdk::clients::{Api, Clients, Failure};
+use crate::sdk::clients::reader::{Answers, Batch, Batching};
+use crate::sdk::clients::{Clients, Failure, LimitedApi};
 use crate::sdk::config::values::arn::Arn;
 use crate::sdk::readiness::SIMULATED_FOR;
 use crate::{AwsPermission, aws};
 use kernel::model::{Aspect, Finding};
+
+const OPERATION: &str = "iam SimulatePrincipalPolicy";
+/// The results that one page has by default.
+const RESOURCES_PER_CALL: usize = 100;
 
 /// The daemon's IAM identity.
 struct Principal {
@@ -24,18 +30,15 @@ async fn fetch_principal(
     region_name: &str,
     deadline: Instant,
 ) -> Result<Principal, Failure> {
-    clients.pace(Api::Aws, deadline).await?;
-    let identity =
-        aws::read("sts GetCallerIdentity", deadline, region.api(aws_sdk_sts::Client::new).get_caller_identity().send())
-            .await?;
+    let (api, request) =
+        (LimitedApi::aws("sts", region_name), region.api(aws_sdk_sts::Client::new).get_caller_identity());
+    let identity = aws::read_shared(clients, api, "sts GetCallerIdentity", "", deadline, || request.send()).await?;
     let (arn, account) = (identity.arn.unwrap_or_default(), identity.account.unwrap_or_default());
     let Some(session) = arn.split(":assumed-role/").nth(1) else { return Ok(Principal { arn, account }) };
     let role = session.split('/').next().unwrap_or_default();
     // The session ARN omits the role's path.
-    clients.pace(Api::Aws, deadline).await?;
-    let response =
-        aws::read("iam GetRole", deadline, region.api(aws_sdk_iam::Client::new).get_role().role_name(role).send())
-            .await;
+    let (api, request) = (LimitedApi::global("iam"), region.api(aws_sdk_iam::Client::new).get_role().role_name(role));
+    let response = aws::read_shared(clients, api, "iam GetRole", role, deadline, || request.send()).await;
     let arn = response.ok().and_then(|response| response.role).map(|role| role.arn);
     let arn = arn.unwrap_or_else(|| Arn::global("iam", region_name, "role/", role).to_policy_string(&account));
     Ok(Principal { arn, account })
@@ -49,8 +52,8 @@ pub(super) async fn simulate(
 ) -> Result<Vec<Finding>, Failure> {
     let client = clients.aws(region, deadline).await?;
     let principal = fetch_principal(clients, &client, region, deadline).await?;
-    // Report one finding per action: the worst across its resources.
-    let mut findings: BTreeMap<&str, Finding> = BTreeMap::new();
+    let (client, principal) = (&client.api(aws_sdk_iam::Client::new), &principal);
+    let mut simulations = Vec::new();
     for need in needs {
         let scoped = need.on.iter().flatten().map(|arn| Resource {
             name: arn.to_policy_string(&principal.account),
@@ -59,23 +62,74 @@ pub(super) async fn simulate(
         });
         let wildcard = need.on.is_none().then(|| Resource { name: "*".to_owned(), is_exact: true, region });
         for resource in scoped.chain(wildcard) {
-            clients.pace(Api::Aws, deadline).await?;
-            let request = client
-                .api(aws_sdk_iam::Client::new)
-                .simulate_principal_policy()
-                .policy_source_arn(&principal.arn)
-                .action_names(need.action.as_str())
-                .resource_arns(&resource.name)
-                .set_context_entries(Some(request_context(need, &resource, &principal)));
-            let response = aws::read("iam SimulatePrincipalPolicy", deadline, request.send()).await?;
-            let evaluation = response.evaluation_results().first();
-            let finding = to_finding(need.action.as_str(), &resource, evaluation, &principal.arn);
-            if findings.get(need.action.as_str()).is_none_or(|worst| severity(&finding) > severity(worst)) {
-                findings.insert(need.action.as_str(), finding);
-            }
+            simulations.push(simulate_one(clients, client, principal, need, resource, deadline));
+        }
+    }
+    // Report one finding per action: the worst across its resources.
+    let mut findings: BTreeMap<String, Finding> = BTreeMap::new();
+    for finding in futures::future::try_join_all(simulations).await? {
+        if findings.get(&finding.subject).is_none_or(|worst| severity(&finding) > severity(worst)) {
+            findings.insert(finding.subject.clone(), finding);
         }
     }
     Ok(findings.into_values().collect())
+}
+
+/// Simulates one action on one resource. Resources with the same action and context share a call.
+async fn simulate_one(
+    clients: &Clients,
+    client: &aws_sdk_iam::Client,
+    principal: &Principal,
+    need: &AwsPermission,
+    resource: Resource<'_>,
+    deadline: Instant,
+) -> Result<Finding, Failure> {
+    let context = request_context(need, &resource, principal);
+    let values: Vec<_> = context.iter().map(ContextEntry::context_key_values).collect();
+    let scope = format!("{} {values:?} {}", need.action, need.on.is_some());
+    let request = client.simulate_principal_policy().policy_source_arn(&principal.arn).action_names(&need.action);
+    let request = request.set_context_entries(Some(context));
+    let reader = clients.reader(LimitedApi::global("iam"), OPERATION, &scope, Batching::IfAllowed { from: 2 });
+    let evaluation = reader.get(&resource.name, deadline, request, simulate_batch).await?;
+    Ok(to_finding(&need.action, &resource, evaluation.as_ref(), &principal.arn))
+}
+
+async fn simulate_batch(
+    request: SimulatePrincipalPolicyFluentBuilder,
+    batch: Batch,
+) -> Result<Answers<Option<Evaluation>>, Failure> {
+    let names = batch.first(RESOURCES_PER_CALL);
+    let request = request.set_resource_arns(Some(names.to_vec()));
+    let results = batch.all_pages(|marker| async {
+        let page = aws::read(OPERATION, batch.deadline, request.clone().set_marker(marker).send()).await?;
+        Ok((page.evaluation_results, page.marker))
+    });
+    let results = results.await?;
+    Ok(names.iter().map(|name| (name.clone(), Ok(Evaluation::of(name, &results)))).collect())
+}
+
+/// What the simulator says about one resource.
+#[derive(Clone)]
+struct Evaluation {
+    decision: PolicyEvaluationDecisionType,
+    missing_context: String,
+    is_denied_by_organization: bool,
+}
+
+impl Evaluation {
+    /// The result of an action has the most restrictive decision of all its resources, and lists that of each.
+    /// <https://docs.aws.amazon.com/IAM/latest/APIReference/API_EvaluationResult.html>
+    fn of(resource: &str, results: &[EvaluationResult]) -> Option<Self> {
+        let result = results.iter().find(|result| result.eval_resource_name() == Some(resource)).or(results.first())?;
+        let own = result.resource_specific_results().iter().find(|own| own.eval_resource_name() == resource);
+        let missing = own.map(|own| own.missing_context_values()).filter(|missing| !missing.is_empty());
+        let organization = result.organizations_decision_detail();
+        Some(Self {
+            decision: own.map_or(result.eval_decision(), |own| own.eval_resource_decision()).clone(),
+            missing_context: missing.unwrap_or(result.missing_context_values()).join(", "),
+            is_denied_by_organization: organization.is_some_and(|detail| !detail.allowed_by_organizations()),
+        })
+    }
 }
 
 /// Returns the keys of the real call that policies commonly test. A policy that limits the regions, or a KMS key to
@@ -113,17 +167,11 @@ fn severity(finding: &Finding) -> u8 {
     }
 }
 
-fn to_finding(
-    action: &str,
-    resource: &Resource<'_>,
-    evaluation: Option<&EvaluationResult>,
-    principal: &str,
-) -> Finding {
+fn to_finding(action: &str, resource: &Resource<'_>, evaluation: Option<&Evaluation>, principal: &str) -> Finding {
     use PolicyEvaluationDecisionType::{Allowed, ExplicitDeny, ImplicitDeny};
     let (aspect, name) = (Aspect::Permitted, &resource.name);
-    let decision = evaluation.map(EvaluationResult::eval_decision);
-    let missing = evaluation.map(|evaluation| evaluation.missing_context_values().join(", ")).unwrap_or_default();
-    let by_organization = evaluation.and_then(EvaluationResult::organizations_decision_detail);
+    let decision = evaluation.map(|evaluation| &evaluation.decision);
+    let missing = evaluation.map_or("", |evaluation| &evaluation.missing_context);
     let finding = match decision {
         Some(Allowed) => Finding::ready(action, aspect),
         Some(ImplicitDeny | ExplicitDeny) if !resource.is_exact => Finding::unknown(
@@ -132,9 +180,7 @@ fn to_finding(
             format!("no policy of {principal} allows it on all of {name}, and only AWS knows which of them is meant"),
         ),
         // The keys that an organization's policies test are not listed as missing.
-        Some(ImplicitDeny | ExplicitDeny)
-            if by_organization.is_some_and(|detail| !detail.allowed_by_organizations()) =>
-        {
+        Some(ImplicitDeny | ExplicitDeny) if evaluation.is_some_and(|own| own.is_denied_by_organization) => {
             let reason = format!(
                 "a policy of the organization may deny it in {}, unless it depends on conditions that only the real \
                  call has",
@@ -161,9 +207,27 @@ fn to_finding(
 
 #[cfg(test)]
 mod tests {
-    use aws_sdk_iam::types::OrganizationsDecisionDetail;
+    use aws_sdk_iam::types::{OrganizationsDecisionDetail, ResourceSpecificResult};
 
     use super::*;
+
+    #[test]
+    fn denial_of_one_resource_does_not_count_for_the_others_of_its_call() {
+        use PolicyEvaluationDecisionType::{Allowed, ImplicitDeny};
+        let own = |name, decision| {
+            ResourceSpecificResult::builder().eval_resource_name(name).eval_resource_decision(decision).build().unwrap()
+        };
+        let result = EvaluationResult::builder()
+            .eval_action_name("rds:PromoteReadReplica")
+            .eval_decision(ImplicitDeny)
+            .resource_specific_results(own("shop", Allowed))
+            .resource_specific_results(own("cart", ImplicitDeny));
+        let results = [result.build().unwrap()];
+        assert_eq!(
+            ["shop", "cart"].map(|name| Evaluation::of(name, &results).unwrap().decision),
+            [Allowed, ImplicitDeny]
+        );
+    }
 
     #[test]
     fn denial_is_unknown_if_the_simulator_may_lack_the_context() {
@@ -179,7 +243,8 @@ mod tests {
                 .set_missing_context_values(missing.map(|key| vec![key.to_owned()]))
                 .build()
                 .unwrap();
-            let finding = to_finding("rds:PromoteReadReplica", &resource, Some(&evaluation), "a role");
+            let finding =
+                to_finding("rds:PromoteReadReplica", &resource, Evaluation::of("*", &[evaluation]).as_ref(), "a role");
             assert_eq!(finding.verdict.name(), verdict, "{finding:?}");
         }
     }

@@ -1,21 +1,19 @@
 //! RDS reads shared by all actions, and the outputs that they produce for later steps.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use aws_sdk_rds::Client;
 use aws_sdk_rds::types::{DbCluster, DbInstance, GlobalCluster};
 
-use super::cluster::membership::find_global;
+use super::listing;
 use super::status::{cluster_status, is_serving};
-use crate::aws;
-use crate::sdk::clients::{Api, Clients, Failure, FailureKind};
+use crate::sdk::clients::{Clients, Failure, FailureKind};
 use kernel::model::{Outputs, Verified};
 
 /// Returns a region's client once the RDS rate limit allows a call.
 pub(crate) async fn paced_client(clients: &Clients, region: &str, deadline: Instant) -> Result<Client, Failure> {
-    let regional = clients.aws(region, deadline).await?;
-    clients.pace(Api::Rds, deadline).await?;
-    Ok(regional.api(Client::new))
+    Ok(clients.paced("rds", region, deadline).await?.api(Client::new))
 }
 
 /// Fetches an instance. Fails with [`FailureKind::Missing`] if it does not exist.
@@ -25,11 +23,7 @@ pub(crate) async fn fetch_instance(
     name: &str,
     deadline: Instant,
 ) -> Result<DbInstance, Failure> {
-    let client = paced_client(clients, region, deadline).await?;
-    let request = client.describe_db_instances().db_instance_identifier(name);
-    let response = aws::read("rds DescribeDBInstances", deadline, request.send()).await?;
-    let db_instance = response.db_instances.unwrap_or_default().into_iter().next();
-    db_instance.ok_or_else(|| Failure::unknown(format!("rds DescribeDBInstances: an empty list for {name}")))
+    listing::fetch(clients, region, name, deadline).await.map(Arc::unwrap_or_clone)
 }
 
 /// Fetches an instance, or returns `None` if it does not exist.
@@ -53,11 +47,7 @@ pub(crate) async fn fetch_cluster(
     name: &str,
     deadline: Instant,
 ) -> Result<DbCluster, Failure> {
-    let client = paced_client(clients, region, deadline).await?;
-    let request = client.describe_db_clusters().db_cluster_identifier(name);
-    let response = aws::read("rds DescribeDBClusters", deadline, request.send()).await?;
-    let db_cluster = response.db_clusters.unwrap_or_default().into_iter().next();
-    db_cluster.ok_or_else(|| Failure::unknown(format!("rds DescribeDBClusters: an empty list for {name}")))
+    listing::fetch(clients, region, name, deadline).await.map(Arc::unwrap_or_clone)
 }
 
 /// Fetches a global database through the API of `region`.
@@ -67,11 +57,7 @@ pub(crate) async fn fetch_global_cluster(
     name: &str,
     deadline: Instant,
 ) -> Result<GlobalCluster, Failure> {
-    let request =
-        paced_client(clients, region, deadline).await?.describe_global_clusters().global_cluster_identifier(name);
-    let response = aws::read("rds DescribeGlobalClusters", deadline, request.send()).await?;
-    let global = find_global(response.global_clusters(), name).cloned();
-    global.ok_or_else(|| Failure::unknown(format!("rds DescribeGlobalClusters: {name} is not in the answer")))
+    listing::fetch(clients, region, name, deadline).await.map(Arc::unwrap_or_clone)
 }
 
 /// Returns the connection details for later steps, or `None` while RDS reports no endpoint.

@@ -2,11 +2,11 @@
 
 use std::time::Instant;
 
+use aws_sdk_rds::Client;
 use aws_sdk_rds::types::DbInstance;
 
-use super::api::paced_client;
 use crate::aws;
-use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::clients::{Clients, Failure, LimitedApi};
 
 /// Maximum number of pages that are read of one list, at 100 entries each. The default quotas need one.
 const MAX_PAGES: usize = 10;
@@ -41,18 +41,24 @@ pub(crate) async fn fetch_proxy_targets(
     region: &str,
     deadline: Instant,
 ) -> Result<Vec<ProxyTarget>, Failure> {
+    let (client, api) = (&clients.aws(region, deadline).await?.api(Client::new), &LimitedApi::aws("rds", region));
     let proxies = all_pages(|marker| async move {
-        let request = paced_client(clients, region, deadline).await?.describe_db_proxies().set_marker(marker);
-        let page = aws::read("rds DescribeDBProxies", deadline, request.send()).await?;
+        let key = format!("{marker:?}");
+        let request = client.describe_db_proxies().set_marker(marker);
+        let page =
+            aws::read_shared(clients, api.clone(), "rds DescribeDBProxies", &key, deadline, || request.send()).await?;
         Ok((page.db_proxies, page.marker))
     });
     let proxies: Vec<String> = proxies.await?.into_iter().filter_map(|proxy| proxy.db_proxy_name).collect();
     let mut found = Vec::new();
     for proxy in &proxies {
         let targets = all_pages(|marker| async move {
-            let request = paced_client(clients, region, deadline).await?.describe_db_proxy_targets();
+            let key = format!("{proxy} {marker:?}");
+            let request = client.describe_db_proxy_targets();
             let request = request.db_proxy_name(proxy).set_marker(marker);
-            let page = aws::read("rds DescribeDBProxyTargets", deadline, request.send()).await?;
+            let page =
+                aws::read_shared(clients, api.clone(), "rds DescribeDBProxyTargets", &key, deadline, || request.send())
+                    .await?;
             Ok((page.targets, page.marker))
         });
         let instances = targets.await?.into_iter().filter_map(|target| target.rds_resource_id);
@@ -93,14 +99,22 @@ pub(crate) async fn fetch_consumers(
         let identifier = arn.and_then(|arn| arn.split_once(":db:")).unwrap_or_default().1;
         identifiers.iter().any(|name| name.eq_ignore_ascii_case(identifier))
     };
+    let (client, api) = (&clients.aws(region, deadline).await?.api(Client::new), &LimitedApi::aws("rds", region));
     let deployments = all_pages(|marker| async move {
-        let request = paced_client(clients, region, deadline).await?.describe_blue_green_deployments();
-        let page = aws::read("rds DescribeBlueGreenDeployments", deadline, request.set_marker(marker).send()).await?;
+        let key = format!("{marker:?}");
+        let request = client.describe_blue_green_deployments();
+        let page = aws::read_shared(clients, api.clone(), "rds DescribeBlueGreenDeployments", &key, deadline, || {
+            request.set_marker(marker).send()
+        })
+        .await?;
         Ok((page.blue_green_deployments, page.marker))
     });
     let integrations = all_pages(|marker| async move {
-        let request = paced_client(clients, region, deadline).await?.describe_integrations().set_marker(marker);
-        let page = aws::read("rds DescribeIntegrations", deadline, request.send()).await?;
+        let key = format!("{marker:?}");
+        let request = client.describe_integrations().set_marker(marker);
+        let page =
+            aws::read_shared(clients, api.clone(), "rds DescribeIntegrations", &key, deadline, || request.send())
+                .await?;
         Ok((page.integrations, page.marker))
     });
     let mut consumers = Vec::new();

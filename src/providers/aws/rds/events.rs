@@ -2,15 +2,20 @@
 //! `available` meanwhile.
 //! <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/USER_Events.Messages.html>
 
+use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use aws_sdk_rds::Client;
 use aws_sdk_rds::types::{Event, SourceType};
 
-use crate::aws::probe_client::AwsProbeClient;
-use crate::sdk::prober::classify::ProbeError;
+use crate::aws;
+use crate::aws::probe_client::{AwsProbeClient, for_probe};
+use crate::sdk::clients::reader::{Answers, Batch, Batching};
+use crate::sdk::clients::{Failure, LimitedApi};
 use kernel::model::{CauseKind, ProbeObservation};
 
+const OPERATION: &str = "rds DescribeEvents";
 /// Older events are not read, so work whose end was never reported counts as over after this time.
 const WINDOW_MINUTES: i32 = 20;
 /// The pause after a refusal, so that a policy without the permission does not fill the account's audit log.
@@ -30,8 +35,8 @@ impl RepairEvents {
             return false;
         }
         let now = Instant::now();
-        match fetch(account, instance, now + deadline.saturating_duration_since(now) / 2).await {
-            Ok(events) => is_open(&events),
+        match for_probe(fetch(account, instance, now + deadline.saturating_duration_since(now) / 2)).await {
+            Ok(is_open) => is_open,
             Err(error) => {
                 let observation = ProbeObservation::from(error);
                 if let Some(cause) = observation.cause().filter(|cause| cause.kind == CauseKind::LocalPermission)
@@ -45,17 +50,33 @@ impl RepairEvents {
     }
 }
 
-/// One page holds 100 events, far more than one instance has in these categories and this time.
-async fn fetch(account: &AwsProbeClient, instance: &str, deadline: Instant) -> Result<Vec<Event>, ProbeError> {
-    let client = account.clients(deadline).await?.api(aws_sdk_rds::Client::new);
+async fn fetch(account: &AwsProbeClient, instance: &str, deadline: Instant) -> Result<bool, Failure> {
+    let AwsProbeClient { clients, region, .. } = account;
+    let client = clients.aws(region, deadline).await?.api(Client::new);
+    let reader = clients.reader(LimitedApi::aws("rds", region), OPERATION, "", Batching::Always);
+    reader.get(&instance.to_ascii_lowercase(), deadline, client, fetch_batch).await
+}
+
+/// Without an identifier, RDS lists the events of all instances.
+async fn fetch_batch(client: Client, batch: Batch) -> Result<Answers<bool>, Failure> {
     let request = client
         .describe_events()
         .source_type(SourceType::DbInstance)
-        .source_identifier(instance.to_ascii_lowercase())
+        .set_source_identifier(batch.only().map(str::to_owned))
         .event_categories("failover")
         .event_categories("recovery")
         .duration(WINDOW_MINUTES);
-    Ok(account.fetch("rds DescribeEvents", deadline, request.send()).await?.events.unwrap_or_default())
+    let events = batch.all_pages(|marker| async {
+        let page = aws::read(OPERATION, batch.deadline, request.clone().set_marker(marker).send()).await?;
+        Ok((page.events, page.marker))
+    });
+    let mut by_instance: HashMap<&str, Vec<Event>> = batch.keys.iter().map(|key| (key.as_str(), Vec::new())).collect();
+    for event in events.await? {
+        if let Some(own) = by_instance.get_mut(event.source_identifier().unwrap_or_default()) {
+            own.push(event);
+        }
+    }
+    Ok(by_instance.into_iter().map(|(instance, events)| (instance.to_owned(), Ok(is_open(&events)))).collect())
 }
 
 /// What an event says about the work. Of two at the same time, the end is the later one.

@@ -7,6 +7,7 @@ mod dependents;
 mod encryption;
 mod events;
 pub mod instance;
+pub(crate) mod listing;
 mod part;
 mod placement;
 pub(crate) mod probe;

@@ -3,20 +3,19 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-use aws_sdk_rds::types::{DbCluster, DbInstance, PendingMaintenanceAction};
+use aws_sdk_rds::types::{DbCluster, DbInstance, GlobalCluster, PendingMaintenanceAction};
 
-use super::RdsProbe;
-use super::cluster::membership::{Membership, find_global};
+use super::cluster::membership::Membership;
 use super::events::RepairEvents;
 use super::instance::fence;
 use super::status::{
     Availability, Replication, availability, is_repairing, is_serving, parent_cluster, replication_source,
 };
 use super::tags::tagged_epoch;
+use super::{RdsProbe, listing};
 use crate::aws::cloudwatch::replica_lag::LagMetric;
 use crate::aws::local_failover::LocalFailover;
-use crate::aws::probe_client::AwsProbeClient;
-use crate::sdk::clients::Api;
+use crate::aws::probe_client::{AwsProbeClient, for_probe};
 use crate::sdk::config::ServerName;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
@@ -58,7 +57,7 @@ impl ProbeParameters for RdsProbe {
 /// See [`RdsProbe`].
 pub(crate) struct Rds {
     account: AwsProbeClient,
-    cloudwatch: AwsProbeClient,
+
     /// True while reading the lag fails, so that the failure is logged only once.
     lag_read_failing: AtomicBool,
     events: RepairEvents,
@@ -204,11 +203,9 @@ impl Rds {
             (None, Some(cluster)) => Target::Cluster(cluster.clone()),
             _ => return Err(ProbeBuildError::new("rds", "set exactly one of `instance` and `cluster`")),
         };
-        let account = AwsProbeClient::new(context, &config.region, Api::Rds);
-        let cloudwatch = AwsProbeClient::new(context, &config.region, Api::Aws);
+        let account = AwsProbeClient::for_service(context, &config.region, "rds");
         Ok(Self {
             account,
-            cloudwatch,
             lag_read_failing: AtomicBool::new(false),
             events: RepairEvents::default(),
             target,
@@ -219,33 +216,21 @@ impl Rds {
     }
 
     async fn fetch_state(&self, deadline: Instant) -> Result<DatabaseState, ProbeError> {
-        let clients = self.account.clients(deadline).await?;
-        let unreadable =
-            |operation: &str| ProbeError::local(CauseKind::ControlPlane, format!("rds {operation}: an empty answer"));
+        let (clients, region) = (&self.account.clients, &self.region);
         match &self.target {
             Target::Instance(name) => {
                 let name = read_server_name(name).await?;
-                let request =
-                    clients.api(aws_sdk_rds::Client::new).describe_db_instances().db_instance_identifier(&name).send();
-                let response = self.account.fetch("rds DescribeDBInstances", deadline, request).await?;
-                let description = response.db_instances().first().ok_or_else(|| unreadable("DescribeDBInstances"))?;
-                Ok(DatabaseState::from_instance(&name, description))
+                let description = for_probe(listing::fetch::<DbInstance>(clients, region, &name, deadline)).await?;
+                Ok(DatabaseState::from_instance(&name, &description))
             }
             Target::Cluster(name) => {
-                let request =
-                    clients.api(aws_sdk_rds::Client::new).describe_db_clusters().db_cluster_identifier(name).send();
-                let response = self.account.fetch("rds DescribeDBClusters", deadline, request).await?;
-                let description = response.db_clusters().first().ok_or_else(|| unreadable("DescribeDBClusters"))?;
-                let state = DatabaseState::from_cluster(name, description);
+                let description = for_probe(listing::fetch::<DbCluster>(clients, region, name, deadline)).await?;
+                let state = DatabaseState::from_cluster(name, &description);
                 let Some(global) = &self.global_cluster else { return Ok(state) };
-                let client = self.account.clients(deadline).await?.api(aws_sdk_rds::Client::new);
-                let request = client.describe_global_clusters().global_cluster_identifier(global).send();
-                let response = self.account.fetch("rds DescribeGlobalClusters", deadline, request).await;
+                let global = for_probe(listing::fetch::<GlobalCluster>(clients, region, global, deadline)).await;
                 // The cluster exists, so a global database that is not found is no outage.
-                let response = response.map_err(ProbeError::into_local)?;
-                let global = find_global(response.global_clusters(), global);
-                let global = global.ok_or_else(|| unreadable("DescribeGlobalClusters"))?;
-                Ok(state.with_membership(name, &Membership::of(global, &self.region, name)))
+                let global = global.map_err(ProbeError::into_local)?;
+                Ok(state.with_membership(name, &Membership::of(&global, region, name)))
             }
         }
     }
@@ -276,7 +261,7 @@ impl Rds {
             return None;
         }
         let now = Instant::now();
-        let result = metric.read(&self.cloudwatch, id, now + deadline.saturating_duration_since(now) / 2).await;
+        let result = metric.read(&self.account, id, now + deadline.saturating_duration_since(now) / 2).await;
         let failed_before = self.lag_read_failing.swap(result.is_err(), Ordering::Relaxed);
         result.unwrap_or_else(|fault| {
             if let Some(cause) = ProbeObservation::from(fault).cause()
@@ -289,7 +274,7 @@ impl Rds {
     }
 
     async fn check(&self, started: Instant) -> Result<ProbeObservation, ProbeError> {
-        let deadline = self.account.deadline();
+        let deadline = self.account.read_deadline();
         let state = self.fetch_state(deadline).await?;
         let health = self.evaluate_health(&state, deadline).await;
         let latency = started.elapsed();
@@ -355,6 +340,11 @@ fn describe_scheduled(action: &PendingMaintenanceAction) -> Option<String> {
 }
 
 impl Prober for Rds {
+    /// Pending maintenance takes a call for each probe, and those are better spread out.
+    fn shares_reads(&self) -> bool {
+        !self.pending_maintenance
+    }
+
     async fn attempt(&self) -> ProbeObservation {
         self.check(Instant::now()).await.unwrap_or_else(ProbeObservation::from)
     }

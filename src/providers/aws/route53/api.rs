@@ -4,40 +4,27 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use aws_sdk_route53::Client;
-use aws_sdk_route53::types::{Change, ChangeAction, ChangeBatch, ChangeStatus, ResourceRecordSet};
+use aws_sdk_route53::types::{Change, ChangeAction, ChangeBatch, ChangeStatus};
 use tokio::sync::oneshot;
 
 use super::batch_queue::{BatchQueue, Group};
-use super::records::{bare_zone_id, is_in_domain, normalize_name};
+use super::listing::{self, Listing};
+use super::records::{bare_zone_id, normalize_name};
 use crate::aws;
-use crate::sdk::clients::{Api, Clients, Failure, FailureKind};
+use crate::sdk::clients::{Api, Clients, Failure, FailureKind, LimitedApi};
 use crate::sdk::failure::WriteFailure;
+use crate::sdk::sync::lock;
 use crate::sdk::traits::{ActionContext, ActionResult, Denied, Permit};
 
-/// Page sizes of a listing for one step and of a shared listing. The latter is the maximum that Route 53 returns.
-const PAGE_SIZE: i32 = 100;
-const SHARED_PAGE_SIZE: i32 = 300;
 /// Maximum number of values in one change batch, and of characters in those values.
 const MAX_BATCH_VALUES: usize = 1000;
 const MAX_BATCH_CHARS: usize = 32_000;
-
-/// The record sets listed starting at a name.
-#[derive(Clone)]
-pub(super) struct Listing {
-    pub sets: Vec<ResourceRecordSet>,
-    /// True if the listing includes all record sets of the name and its subdomains.
-    pub is_complete: bool,
-}
-
-struct ListRequest {
-    name: String,
-    /// True once a shared listing has not reached the name. The next listing that this request leads starts at the
-    /// name.
-    was_missed: bool,
-}
+/// After a batch of this many steps, further ones collect for a while, because each batch must be polled by itself.
+const CROWD: usize = 3;
+const CROWD_PAUSE: Duration = Duration::from_secs(3);
 
 struct ChangeRequest {
     changes: Vec<Change>,
@@ -57,23 +44,21 @@ enum ChangeResponse {
 }
 
 #[derive(Default)]
-struct Queues {
-    /// A response is `None` if the listing did not reach the name.
-    listings: BatchQueue<ListRequest, Option<Result<Listing, Failure>>>,
-    changes: BatchQueue<ChangeRequest, ChangeResponse>,
-    statuses: BatchQueue<String, Result<bool, Failure>>,
+struct ChangeQueue {
+    waiting: BatchQueue<ChangeRequest, ChangeResponse>,
+    paused_until: Mutex<Option<Instant>>,
 }
 
 /// The queues by hosted zone. They are stored with the clients of one identity, so that a batch never mixes roles.
 #[derive(Clone, Default)]
-struct ZoneQueues(Arc<Mutex<HashMap<String, Arc<Queues>>>>);
+struct ZoneQueues(Arc<Mutex<HashMap<String, Arc<ChangeQueue>>>>);
 
 /// A handle to a hosted zone, for calls that must finish by `deadline`.
 pub(super) struct HostedZone<'a> {
     id: &'a str,
     clients: &'a Clients,
     client: Client,
-    queues: Arc<Queues>,
+    changes: Arc<ChangeQueue>,
     deadline: Instant,
 }
 
@@ -86,47 +71,22 @@ impl<'a> HostedZone<'a> {
     ) -> Result<Self, Failure> {
         let region = clients.aws(region, deadline).await?;
         let ZoneQueues(zones) = region.api(|_| ZoneQueues::default());
-        let queues = Arc::clone(zones.lock().unwrap_or_else(PoisonError::into_inner).entry(id.to_owned()).or_default());
-        Ok(Self { id, clients, client: region.api(Client::new), queues, deadline })
+        let changes =
+            Arc::clone(zones.lock().unwrap_or_else(PoisonError::into_inner).entry(id.to_owned()).or_default());
+        Ok(Self { id, clients, client: region.api(Client::new), changes, deadline })
     }
 
     async fn wait_for_slot(&self) -> Result<(), Failure> {
+        let paused_until = *lock(&self.changes.paused_until);
+        if let Some(until) = paused_until.filter(|until| *until + CROWD_PAUSE < self.deadline) {
+            tokio::time::sleep_until(until.into()).await;
+        }
         self.clients.pace(Api::Route53, self.deadline).await
     }
 
     /// Lists the record sets starting at `name`.
     pub(super) async fn list(&self, name: &str) -> Result<Listing, Failure> {
-        let mut was_missed = false;
-        // This terminates: each round takes a rate limit slot or serves another step, and waiting for a slot fails
-        // after the deadline.
-        loop {
-            let request = ListRequest { name: name.to_owned(), was_missed };
-            let call = |group| self.list_for_group(group);
-            match self.queues.listings.submit(request, self.wait_for_slot(), |_| true, call, self.deadline).await? {
-                Some(listing) => return listing,
-                None => was_missed = true,
-            }
-        }
-    }
-
-    async fn list_for_group(&self, group: Group<ListRequest, Option<Result<Listing, Failure>>>) {
-        let requests = group.iter().map(|(request, _)| request);
-        // Route 53 sorts names by their reversed labels.
-        let lowest = requests
-            .clone()
-            .min_by_key(|request| request.name.rsplit('.').flat_map(|label| [label, "."]).collect::<String>());
-        let first = requests.take(1).find(|leader| leader.was_missed).or(lowest);
-        let Some(start) = first.map(|request| request.name.clone()) else { return };
-        let size = if group.len() == 1 { PAGE_SIZE } else { SHARED_PAGE_SIZE };
-        let request =
-            self.client.list_resource_record_sets().hosted_zone_id(self.id).start_record_name(&start).max_items(size);
-        let page = aws::read("route53 ListResourceRecordSets", self.deadline, request.send()).await;
-        for (ListRequest { name, .. }, reply) in group {
-            let _ = reply.send(match &page {
-                Ok(page) => listing_for(page.resource_record_sets(), page.is_truncated(), &start, &name).map(Ok),
-                Err(failure) => Some(Err(failure.clone())),
-            });
-        }
+        listing::fetch(self.clients, &self.client, self.id, name, self.deadline).await
     }
 
     /// Sends the changes atomically, and returns the ID of their batch.
@@ -136,7 +96,7 @@ impl<'a> HostedZone<'a> {
             let request = ChangeRequest { changes: changes.clone(), context: context.clone(), group_limit };
             let mut batch = BatchSize::new(group_limit);
             let (admit, call) = (|request: &ChangeRequest| batch.admit(request), |group| self.send_batch(group));
-            let response = self.queues.changes.submit(request, self.wait_for_slot(), admit, call, self.deadline).await;
+            let response = self.changes.waiting.submit(request, self.wait_for_slot(), admit, call, self.deadline).await;
             // Another step may have sent the batch, so a missing response is the outcome of a write.
             match response.map_err(WriteFailure)? {
                 ChangeResponse::Sent(result) => return Ok(result?),
@@ -152,6 +112,9 @@ impl<'a> HostedZone<'a> {
         let result = aws::write(permit, "route53 ChangeResourceRecordSets", self.deadline, request.send()).await;
         let result =
             result.map(|response| response.change_info().map_or("unknown", |info| bare_zone_id(info.id())).to_owned());
+        if result.is_ok() && replies.len() >= CROWD {
+            *lock(&self.changes.paused_until) = Some(Instant::now() + CROWD_PAUSE);
+        }
         let group_limit = match result.as_ref().map_err(|WriteFailure(failure)| failure.kind) {
             _ if replies.len() == 1 => None,
             // An IAM policy with one statement per name does not allow a batch of several names.
@@ -170,19 +133,10 @@ impl<'a> HostedZone<'a> {
 
     /// True if a change has reached all name servers.
     pub(super) async fn is_in_sync(&self, change: &str) -> Result<bool, Failure> {
-        let call = |group: Group<String, Result<bool, Failure>>| async move {
-            let response =
-                aws::read("route53 GetChange", self.deadline, self.client.get_change().id(change).send()).await;
-            let in_sync = response
-                .map(|response| response.change_info().is_some_and(|info| info.status() == &ChangeStatus::Insync));
-            for (_, reply) in group {
-                let _ = reply.send(in_sync.clone());
-            }
-        };
-        self.queues
-            .statuses
-            .submit(change.to_owned(), self.wait_for_slot(), |other| other == change, call, self.deadline)
-            .await?
+        let (api, request) = (LimitedApi::global("route53"), self.client.get_change().id(change));
+        let response =
+            aws::read_shared(self.clients, api, "route53 GetChange", change, self.deadline, || request.send()).await?;
+        Ok(response.change_info().is_some_and(|info| info.status() == &ChangeStatus::Insync))
     }
 }
 
@@ -208,22 +162,6 @@ fn authorize_batch(
         };
     }
     Some((permit?, ChangeBatch::builder().comment(comment).set_changes(Some(changes)).build().ok(), replies))
-}
-
-/// Extracts the listing for `name` from a page that starts at `start`. Only `start` itself can be proven absent, so
-/// that nothing depends on assumptions about the sort order.
-fn listing_for(page: &[ResourceRecordSet], is_truncated: bool, start: &str, name: &str) -> Option<Listing> {
-    let is_complete =
-        !is_truncated || page.last().is_some_and(|last| !is_in_domain(&normalize_name(last.name()), name));
-    if name == start {
-        return Some(Listing { sets: page.to_vec(), is_complete });
-    }
-    let first = page.iter().position(|set| normalize_name(set.name()) == name)?;
-    if !is_complete {
-        return None;
-    }
-    let sets = page[first..].iter().filter(|set| is_in_domain(&normalize_name(set.name()), name)).cloned().collect();
-    Some(Listing { sets, is_complete })
 }
 
 /// The size and names of the batch being assembled.

@@ -2,6 +2,7 @@
 
 mod api;
 mod batch_queue;
+mod listing;
 mod load_balancer;
 mod part;
 mod record_action;

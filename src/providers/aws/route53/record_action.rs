@@ -8,7 +8,8 @@ use aws_sdk_route53::types::{Change, ChangeAction, ResourceRecordSet, RrType};
 use futures::future::BoxFuture;
 use serde_json::Value;
 
-use super::api::{HostedZone, Listing};
+use super::api::HostedZone;
+use super::listing::Listing;
 use super::records::{
     Sentinel, build_change, checked_value, is_in_domain, normalize_name, sentinel_value, swap_sentinel,
 };

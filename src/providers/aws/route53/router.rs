@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::listing::NAMES_PER_PAGE;
 use super::settings::Route53UpsertAlias;
 use super::shift_settings::Route53Shift;
 use super::traffic::RecordReader;
 use crate::sdk::action::router::{ASSUMED_TTL, Rewrite, Router, ttl_or_assumed};
-use crate::sdk::clients::Clients;
-use crate::sdk::clients::limited_api::LimitedApi;
+use crate::sdk::clients::api_read::ApiRead;
+use crate::sdk::clients::{Clients, LimitedApi};
 use crate::sdk::probe::traffic::ReadTraffic;
 use crate::sdk::prober::ProbeContext;
 use crate::sdk::traits::{AnyProbe, ParameterError};
@@ -18,8 +19,8 @@ impl Router for Route53UpsertAlias {
         Some(ttl_or_assumed(self.ttl))
     }
 
-    fn calls_per_read(&self) -> Option<(LimitedApi, u64)> {
-        Some((LimitedApi::Route53, 2))
+    fn reads(&self) -> Vec<ApiRead> {
+        vec![ApiRead::new(LimitedApi::global("route53"), &self.zone, &self.name, NAMES_PER_PAGE)]
     }
 
     fn is_local(&self) -> bool {
@@ -40,8 +41,8 @@ impl Router for Route53Shift {
         Some(ASSUMED_TTL)
     }
 
-    fn calls_per_read(&self) -> Option<(LimitedApi, u64)> {
-        Some((LimitedApi::Route53, 2))
+    fn reads(&self) -> Vec<ApiRead> {
+        vec![ApiRead::new(LimitedApi::global("route53"), &self.zone, &self.name, NAMES_PER_PAGE)]
     }
 
     fn is_local(&self) -> bool {

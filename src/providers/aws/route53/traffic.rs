@@ -51,6 +51,8 @@ impl RecordReader {
 }
 
 impl ReadTraffic for RecordReader {
+    const SHARES_READS: bool = true;
+
     async fn read_traffic(&self, deadline: Instant) -> Result<Traffic, Failure> {
         let (mut sets, epoch) = self.records.fetch_with_epoch(deadline).await?;
         sets.retain(|set| ["A", "AAAA", "CNAME"].contains(&set.r#type().as_str()));

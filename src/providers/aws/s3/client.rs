@@ -86,7 +86,7 @@ pub(super) async fn list_objects(
     const MAX_PAGES: usize = 200;
     let (mut objects, mut token) = (Vec::new(), None);
     for _ in 0..MAX_PAGES {
-        let request = clients.paced_aws(region, deadline).await?.api(aws_sdk_s3::Client::new).list_objects_v2();
+        let request = clients.paced("s3", region, deadline).await?.api(aws_sdk_s3::Client::new).list_objects_v2();
         let request = request.bucket(bucket).prefix(prefix).set_continuation_token(token);
         let response = aws::read("s3 ListObjectsV2", deadline, request.send()).await?;
         objects.extend(page_objects(&response));

@@ -54,7 +54,7 @@ impl Fetch {
     async fn list_candidates(&self, deadline: Instant) -> Result<Vec<Object>, Failure> {
         let S3Fetch { bucket, key, prefix, .. } = &self.params;
         if let Some(key) = key {
-            let client = self.clients.paced_aws(&self.params.region, deadline).await?;
+            let client = self.clients.paced("s3", &self.params.region, deadline).await?;
             let response = aws::read(
                 "s3 HeadObject",
                 deadline,
@@ -131,7 +131,7 @@ impl Fetch {
         let mut head = Vec::new();
         // S3 rejects a range request for an empty object.
         if object.size > 0 {
-            let client = self.clients.paced_aws(&self.params.region, deadline).await?;
+            let client = self.clients.paced("s3", &self.params.region, deadline).await?;
             let request = client.api(aws_sdk_s3::Client::new).get_object().bucket(&self.params.bucket).key(&object.key);
             let request = request.range(format!("bytes=0-{}", HEAD_BYTES - 1)).send();
             let mut body =
@@ -159,7 +159,7 @@ impl Fetch {
 
     /// Downloads the object into the temporary file.
     async fn download(&self, object: &Object, temp_path: &Path, deadline: Instant) -> Result<(), Failure> {
-        let client = self.clients.paced_aws(&self.params.region, deadline).await?;
+        let client = self.clients.paced("s3", &self.params.region, deadline).await?;
         let request = client
             .api(aws_sdk_s3::Client::new)
             .get_object()

@@ -8,7 +8,6 @@ use super::S3AgeProbe;
 use crate::aws::probe_client::AwsProbeClient;
 use crate::aws::s3::client as s3;
 use crate::aws::s3::client::NewestObject;
-use crate::sdk::clients::Api;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::failure::one_line;
@@ -55,7 +54,7 @@ pub(crate) struct S3Age {
 impl S3Age {
     /// Creates the probe without calling AWS.
     pub(crate) fn new(config: &S3AgeProbe, context: &ProbeContext) -> Self {
-        Self { account: AwsProbeClient::new(context, &config.region, Api::Aws), config: config.clone() }
+        Self { account: AwsProbeClient::for_service(context, &config.region, "s3"), config: config.clone() }
     }
 
     async fn find_newest(&self, deadline: Instant) -> Result<NewestObject, ProbeError> {

@@ -43,7 +43,7 @@ impl Put {
     }
 
     async fn client(&self, deadline: Instant) -> Result<Client, Failure> {
-        Ok(self.clients.paced_aws(&self.params.region, deadline).await?.api(Client::new))
+        Ok(self.clients.paced("s3", &self.params.region, deadline).await?.api(Client::new))
     }
 
     fn unreadable(&self, reason: impl std::fmt::Display) -> Failure {

@@ -49,7 +49,7 @@ impl Put {
     }
 
     async fn fetch_state(&self, deadline: Instant) -> Result<SecretState, Failure> {
-        let region = self.clients.paced_aws(&self.params.region, deadline).await?;
+        let region = self.clients.paced("secretsmanager", &self.params.region, deadline).await?;
         let request = region
             .api(aws_sdk_secretsmanager::Client::new)
             .get_secret_value()
@@ -71,7 +71,8 @@ impl Put {
     /// <https://docs.aws.amazon.com/secretsmanager/latest/apireference/API_DescribeSecret.html>
     async fn needs_promotion(&self, deadline: Instant) -> Result<bool, Failure> {
         let SecretsmanagerPut { region, secret, promote_replica, .. } = &self.params;
-        let client = self.clients.paced_aws(region, deadline).await?.api(aws_sdk_secretsmanager::Client::new);
+        let client =
+            self.clients.paced("secretsmanager", region, deadline).await?.api(aws_sdk_secretsmanager::Client::new);
         let request = client.describe_secret().secret_id(secret);
         let description = match aws::read("secretsmanager DescribeSecret", deadline, request.send()).await {
             Ok(description) => description,
@@ -97,8 +98,10 @@ impl Put {
     /// Makes a replica standalone, and returns true if it was one.
     /// <https://docs.aws.amazon.com/secretsmanager/latest/apireference/API_StopReplicationToReplica.html>
     async fn promote(&self, context: &ActionContext, deadline: Instant) -> ActionResult<bool> {
-        let (is_replica, region) =
-            tokio::try_join!(self.needs_promotion(deadline), self.clients.paced_aws(&self.params.region, deadline))?;
+        let (is_replica, region) = tokio::try_join!(
+            self.needs_promotion(deadline),
+            self.clients.paced("secretsmanager", &self.params.region, deadline)
+        )?;
         if is_replica {
             let request = region
                 .api(aws_sdk_secretsmanager::Client::new)
@@ -123,7 +126,7 @@ impl Put {
     }
 
     async fn write(&self, context: &ActionContext, state: SecretState, deadline: Instant) -> ActionResult<Applied> {
-        let region = self.clients.paced_aws(&self.params.region, deadline).await?;
+        let region = self.clients.paced("secretsmanager", &self.params.region, deadline).await?;
         let request = region
             .api(aws_sdk_secretsmanager::Client::new)
             .put_secret_value()

@@ -4,7 +4,7 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use aws_sdk_sns::operation::publish::builders::PublishFluentBuilder;
 
-use crate::sdk::clients::{Api, Clients};
+use crate::sdk::clients::Clients;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::validate_aws_region;
@@ -53,8 +53,7 @@ pub async fn prepare(
     message: &Message<'_>,
     deadline: Instant,
 ) -> Result<PublishFluentBuilder, Failure> {
-    let client = clients.aws(region, deadline).await?;
-    clients.pace(Api::Sns, deadline).await?;
+    let client = clients.paced("sns", region, deadline).await?;
     let subject = message.subject.and_then(sanitize_subject);
     let request = client
         .api(aws_sdk_sns::Client::new)

@@ -13,14 +13,12 @@ use serde_json::Value;
 
 use super::object::{ObjectRef, resource, value_at};
 use super::throttle;
-use crate::kubernetes::client::retry_after;
-use crate::kubernetes::client::{FORBIDDEN, call};
+use crate::kubernetes::client::{FORBIDDEN, call, retry_after};
 use crate::sdk::action::phases::READ_TIMEOUT;
-use crate::sdk::clients::{Clients, Failure, FailureKind};
+use crate::sdk::clients::{Clients, Failure, FailureKind, LimitedApi};
 use crate::sdk::config::KubernetesCluster;
 use crate::sdk::failure::{WriteFailure, one_line};
-use crate::sdk::traits::partial;
-use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
+use crate::sdk::traits::{ActionContext, ActionError, ActionResult, partial};
 
 /// Number of objects per page of a list request.
 const PAGE_SIZE: u32 = 500;
@@ -72,7 +70,7 @@ impl Cluster {
     async fn client(&self, deadline: Instant) -> Result<kube::Client, Failure> {
         let not_sent = |failure: Failure| Failure { kind: failure.kind.before_sending(), ..failure };
         let client = self.clients.kubernetes(&self.config, deadline).await.map_err(not_sent)?;
-        self.clients.pace(crate::sdk::clients::Api::Kubernetes, deadline).await.map_err(not_sent)?;
+        self.clients.budget(LimitedApi::kubernetes(&self.config)).wait(deadline).await.map_err(not_sent)?;
         Ok(client)
     }
 

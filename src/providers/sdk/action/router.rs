@@ -1,4 +1,4 @@
-//! What an action that moves traffic declares about itself. Predictions, pacing and the `route` probe all read it here.
+//! What an action that moves traffic declares about itself. Predictions and the `route` probe all read it here.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 
 use crate::sdk::clients::Clients;
-use crate::sdk::clients::limited_api::LimitedApi;
+use crate::sdk::clients::api_read::ApiRead;
 use crate::sdk::prober::ProbeContext;
 use crate::sdk::traits::{ActionContext, ActionResult, AnyProbe, ParameterError};
 use kernel::model::{Applied, HumanDuration};
@@ -20,8 +20,8 @@ pub trait Router {
     /// Returns the time for which resolvers keep sending clients to the old address; `None` if no record changes.
     fn record_ttl(&self) -> Option<Duration>;
 
-    /// Returns the API with a rate limit that the probe calls, and the most calls of one attempt.
-    fn calls_per_read(&self) -> Option<(LimitedApi, u64)>;
+    /// Returns what the probe reads from an API with a rate limit.
+    fn reads(&self) -> Vec<ApiRead>;
 
     /// True if the daemon itself holds the answer, so that it can be probed at any rate.
     fn is_local(&self) -> bool;

@@ -6,19 +6,21 @@
 //! No client retries on its own: the engine decides whether a call may be repeated (S8), and each call needs a permit
 //! first (S3).
 
-pub(crate) mod limited_api;
+pub(crate) mod api_read;
+pub(crate) mod budget;
+pub(crate) mod demand;
 mod rate_limiter;
+pub(crate) mod reader;
 pub(crate) mod verified_backups;
 
 use std::any::Any;
 use std::collections::{BTreeMap, HashMap};
-use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
-use governor::Quota;
-
+use self::budget::Budget;
+use self::reader::{Batching, Reader};
 use crate::sdk::config::Limits;
 use crate::sdk::host::jobs::Jobs;
 use crate::sdk::sync::lock;
@@ -27,7 +29,11 @@ use kernel::model::AwsRole;
 pub use super::failure::{Failure, FailureKind};
 pub use super::net::CONNECT_TIMEOUT;
 pub use super::sanitize::redactor::Redactor;
-pub use rate_limiter::with_urgency;
+#[doc(hidden)]
+pub use budget::{LimitedApi, PROBE_SHARE, ROUTINE_INTERVAL};
+#[doc(hidden)]
+pub use demand::in_background;
+pub use demand::with_urgency;
 
 /// The rate-limited APIs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -38,9 +44,9 @@ pub enum Api {
     Route53,
     /// Amazon SNS.
     Sns,
-    /// Kubernetes, all clusters together.
+    /// Kubernetes.
     Kubernetes,
-    /// All other AWS services together.
+    /// Any other service of AWS.
     Aws,
 }
 
@@ -57,22 +63,13 @@ impl Api {
     }
 }
 
-/// The rate limit of one API.
-struct RateLimit {
-    per_second: NonZeroU32,
-    limiter: rate_limiter::PriorityLimiter,
-}
-
-impl RateLimit {
-    /// Allows `configured` calls per second, or `default`. Zero would block every call and is treated as 1.
-    fn new(configured: Option<u32>, default: u32) -> Self {
-        let per_second = NonZeroU32::new(configured.unwrap_or(default)).unwrap_or(NonZeroU32::MIN);
-        // Stay slightly under the limit: requests can arrive closer together than they were sent, and a throttled one
-        // wastes a slot.
-        let quota = Quota::with_period(std::time::Duration::from_millis(1040) / per_second.get());
-        let quota = quota.unwrap_or(Quota::per_second(per_second)).allow_burst(per_second);
-        Self { per_second, limiter: rate_limiter::PriorityLimiter::new(quota) }
-    }
+/// What tells shared readers apart.
+#[derive(PartialEq, Eq, Hash)]
+struct ReaderKey {
+    role: Option<AwsRole>,
+    api: LimitedApi,
+    operation: String,
+    scope: String,
 }
 
 /// Lazily built, cached clients for external APIs, so that connections and credentials are shared.
@@ -83,6 +80,8 @@ pub struct Clients {
     jobs: Option<Arc<Jobs>>,
     /// The AWS identity to use. `None` means the daemon's own.
     role: Option<AwsRole>,
+    /// The number of daemons that share the limits.
+    members: u32,
 }
 
 /// The daemon's own location.
@@ -119,11 +118,9 @@ pub enum AlertOnly {
 
 /// State shared by all identities.
 pub(crate) struct Shared {
-    rds: RateLimit,
-    route53: RateLimit,
-    sns: RateLimit,
-    kubernetes: RateLimit,
-    aws: RateLimit,
+    limits: Limits,
+    /// By account and API.
+    budgets: std::sync::Mutex<HashMap<(String, LimitedApi), Arc<Budget>>>,
     /// One value of each type that a provider has asked for.
     caches: std::sync::Mutex<Vec<Arc<dyn Any + Send + Sync>>>,
     /// Keyed by `ca_file`.
@@ -139,11 +136,8 @@ impl Clients {
     /// Creates an empty cache without performing any I/O.
     pub fn new(limits: &Limits) -> Self {
         let shared = Shared {
-            rds: RateLimit::new(limits.rds, 10),
-            route53: RateLimit::new(limits.route53, 4),
-            sns: RateLimit::new(limits.sns, 10),
-            kubernetes: RateLimit::new(limits.kubernetes, 20),
-            aws: RateLimit::new(limits.aws, 10),
+            limits: limits.clone(),
+            budgets: std::sync::Mutex::default(),
             caches: std::sync::Mutex::default(),
             http_clients: std::sync::Mutex::default(),
             vantage_client: Default::default(),
@@ -151,7 +145,14 @@ impl Clients {
             verified_backups: std::sync::Mutex::default(),
             changes: std::sync::Mutex::default(),
         };
-        Self { shared: Arc::new(shared), home: Arc::default(), local_files: Arc::default(), jobs: None, role: None }
+        Self {
+            shared: Arc::new(shared),
+            home: Arc::default(),
+            local_files: Arc::default(),
+            jobs: None,
+            role: None,
+            members: 1,
+        }
     }
 
     /// Returns a provider's cache, which all identities share. It is created at its first use.
@@ -234,32 +235,45 @@ impl Clients {
             local_files: Arc::clone(&self.local_files),
             jobs: self.jobs.clone(),
             role: role.cloned(),
+            members: self.members,
         }
     }
 
-    /// Waits until the API's rate limit allows one call. The most urgent caller goes first.
+    /// Sets the number of daemons that share the limits.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn with_members(self, members: usize) -> Self {
+        Self { members: members.try_into().unwrap_or(u32::MAX), ..self }
+    }
+
+    /// Returns the rate limit of an API in the account of this identity. A profile does not show its account, and
+    /// counts as the daemon's own.
+    pub(crate) fn budget(&self, api: LimitedApi) -> Arc<Budget> {
+        let account = self.role().map_or("", AwsRole::account).to_owned();
+        let new = |(_, api): &(String, LimitedApi)| Arc::new(Budget::new(api, &self.shared.limits, self.members));
+        Arc::clone(lock(&self.shared.budgets).entry((account, api)).or_insert_with_key(new))
+    }
+
+    /// Returns the shared reader of an operation. Only keys of the same `scope`, such as a zone, share a call.
+    pub(crate) fn reader<V: Clone + Send + Sync + 'static>(
+        &self,
+        api: LimitedApi,
+        operation: &str,
+        scope: &str,
+        batching: Batching,
+    ) -> Arc<Reader<V>> {
+        let readers = self.cache::<std::sync::Mutex<HashMap<ReaderKey, Arc<Reader<V>>>>>();
+        let key = ReaderKey { role: self.role.clone(), api, operation: operation.to_owned(), scope: scope.to_owned() };
+        let new = |key: &ReaderKey| Arc::new(Reader::new(operation, batching, self.budget(key.api.clone())));
+        Arc::clone(lock(&readers).entry(key).or_insert_with_key(new))
+    }
+
+    /// Waits until the limit of an API that has no regions allows one call. The most urgent caller goes first.
     ///
     /// # Errors
     /// Returns [`FailureKind::Again`] if `deadline` passes first. No call was made.
     pub async fn pace(&self, api: Api, deadline: Instant) -> Result<(), Failure> {
-        let limit = match api {
-            Api::Rds => &self.shared.rds,
-            Api::Route53 => &self.shared.route53,
-            Api::Sns => &self.shared.sns,
-            Api::Kubernetes => &self.shared.kubernetes,
-            Api::Aws => &self.shared.aws,
-        };
-        // Without this check an expired request would still be started, and its outcome would be unknown.
-        if Instant::now() >= deadline {
-            return Err(Failure::retryable(format!("{} not called: no time is left", api.name())));
-        }
-        tokio::time::timeout_at(deadline.into(), limit.limiter.acquire()).await.map_err(|_| {
-            Failure::retryable(format!(
-                "not called: the limit of {} calls a second for {} left no room in time",
-                limit.per_second,
-                api.name()
-            ))
-        })
+        self.budget(LimitedApi::global(api.name())).wait(deadline).await
     }
 
     /// Returns an HTTP client that follows no redirects and, if `ca_file` is given, trusts it instead of the system's
@@ -307,7 +321,22 @@ mod tests {
 
     #[test]
     fn zero_limit_is_treated_as_one() {
-        assert_eq!(RateLimit::new(Some(0), 4).per_second.get(), 1);
-        assert_eq!(RateLimit::new(None, 4).per_second.get(), 4);
+        let rate = |route53| LimitedApi::global("route53").rate(&Limits { route53, ..Limits::default() });
+        assert_eq!([rate(Some(0)), rate(None)], [1, 4]);
+    }
+
+    #[test]
+    fn limits_are_kept_by_account_service_and_region() {
+        let own = Clients::new(&Limits::default());
+        let budget = |role: &str, service, region| {
+            let role = AwsRole { arn: Some(format!("arn:aws:iam::{role}")), profile: None, external_id: None };
+            Arc::as_ptr(&own.acting_as(Some(&role)).budget(LimitedApi::aws(service, region)))
+        };
+        let first = budget("1:role/a", "ecs", "east");
+        assert_eq!(first, budget("1:role/b", "ecs", "east"));
+        assert_ne!(first, budget("2:role/a", "ecs", "east"));
+        assert_ne!(first, budget("1:role/a", "cloudwatch", "east"));
+        assert_ne!(first, budget("1:role/a", "ecs", "west"));
+        assert_eq!(budget("1:role/a", "route53", "east"), budget("1:role/a", "route53", "west"));
     }
 }

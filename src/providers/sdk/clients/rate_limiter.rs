@@ -1,8 +1,8 @@
 //! A rate limiter with a priority queue. A regional outage causes more calls than an API allows at once, so the most
 //! urgent go first.
 
-use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use governor::clock::{Clock, DefaultClock};
@@ -11,42 +11,35 @@ use governor::state::{InMemoryState, NotKeyed};
 use governor::{Quota, RateLimiter};
 use tokio::sync::Notify;
 
-use kernel::model::Urgency;
-
-tokio::task_local! {
-    /// The urgency of the step that this task executes.
-    static URGENCY: Urgency;
-}
-
-/// Runs `work` with the given urgency for all of its rate-limited calls.
-pub async fn with_urgency<T>(urgency: Urgency, work: impl Future<Output = T>) -> T {
-    URGENCY.scope(urgency, work).await
-}
+use super::demand::Priority;
 
 /// The priority rate limiter of one API.
 pub(crate) struct PriorityLimiter<C: Clock = DefaultClock> {
     limiter: RateLimiter<NotKeyed, InMemoryState, C, NoOpMiddleware<C::Instant>>,
     queue: Mutex<WaitQueue>,
-    queue_changed: Notify,
 }
 
-/// The waiting callers, ordered by urgency and then by arrival.
+/// The waiting callers, ordered by priority and then by arrival.
 #[derive(Default)]
 struct WaitQueue {
-    entries: BTreeSet<(Urgency, u64)>,
+    /// Each is notified when it becomes the first.
+    entries: BTreeMap<(Priority, u64), Arc<Notify>>,
     last_seq: u64,
 }
 
 /// A caller's entry in the queue. It is removed on drop, including on cancellation.
 struct Ticket<'t, C: Clock> {
     owner: &'t PriorityLimiter<C>,
-    key: (Urgency, u64),
+    key: (Priority, u64),
 }
 
 impl<C: Clock> Drop for Ticket<'_, C> {
     fn drop(&mut self) {
-        self.owner.lock().entries.remove(&self.key);
-        self.owner.queue_changed.notify_waiters();
+        let mut queue = self.owner.lock();
+        queue.entries.remove(&self.key);
+        if let Some((_, next)) = queue.entries.first_key_value() {
+            next.notify_one();
+        }
     }
 }
 
@@ -56,7 +49,7 @@ impl<C: Clock> PriorityLimiter<C> {
         C: Default,
     {
         let limiter = RateLimiter::direct_with_clock(quota, C::default());
-        Self { limiter, queue: Mutex::default(), queue_changed: Notify::new() }
+        Self { limiter, queue: Mutex::default() }
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, WaitQueue> {
@@ -64,22 +57,19 @@ impl<C: Clock> PriorityLimiter<C> {
     }
 
     /// Waits until this caller is first in the queue and the rate limit allows a call.
-    pub(crate) async fn acquire(&self) {
-        // Calls outside a step (readiness, dry runs) have the lowest priority.
-        let lowest = Urgency { is_waited_for: true, due: kernel::model::WallTime(i64::MAX), severity: usize::MAX };
-        let urgency = URGENCY.try_with(|urgency| *urgency).unwrap_or(lowest);
+    pub(super) async fn acquire(&self, priority: Priority) {
+        let turn = Arc::new(Notify::new());
         let ticket = {
             let mut queue = self.lock();
             queue.last_seq += 1;
-            let key = (urgency, queue.last_seq);
-            queue.entries.insert(key);
+            let key = (priority, queue.last_seq);
+            queue.entries.insert(key, Arc::clone(&turn));
             Ticket { owner: self, key }
         };
         loop {
-            let changed = self.queue_changed.notified();
-            let is_first = self.lock().entries.first() == Some(&ticket.key);
+            let is_first = self.lock().entries.keys().next() == Some(&ticket.key);
             if !is_first {
-                changed.await;
+                turn.notified().await;
                 continue;
             }
             match self.limiter.check() {
@@ -103,7 +93,7 @@ mod tests {
     use governor::clock::FakeRelativeClock;
 
     use super::*;
-    use kernel::model::WallTime;
+    use kernel::model::{Urgency, WallTime};
 
     /// The limiter uses a fake clock, so a stalled machine grants no extra slot.
     #[tokio::test]
@@ -111,17 +101,23 @@ mod tests {
         let period = Duration::from_millis(20);
         let quota = Quota::with_period(period).expect("a period").allow_burst(NonZeroU32::MIN);
         let limiter = &PriorityLimiter::<FakeRelativeClock>::new(quota);
-        limiter.acquire().await;
-        let urgency = |is_waited_for, due, severity| Urgency { is_waited_for, due: WallTime(due), severity };
-        let mut cancelled = Box::pin(with_urgency(urgency(false, 0, 0), limiter.acquire()));
+        limiter.acquire(Priority::Probe).await;
+        let urgency =
+            |is_waited_for, due, severity| Priority::Run(Urgency { is_waited_for, due: WallTime(due), severity });
+        let mut cancelled = Box::pin(limiter.acquire(urgency(false, 0, 0)));
         assert_eq!((&mut cancelled).now_or_never(), None, "the only turn is taken");
 
-        let in_order = [urgency(false, 5, 0), urgency(false, 5, 1), urgency(false, 9, 0), urgency(true, 1, 0)];
-        let mut waiting: FuturesUnordered<_> = in_order
-            .iter()
-            .rev()
-            .map(|&urgency| with_urgency(urgency, limiter.acquire()).map(move |()| urgency))
-            .collect();
+        let in_order = [
+            Priority::Reserved,
+            urgency(false, 5, 0),
+            urgency(false, 5, 1),
+            urgency(false, 9, 0),
+            urgency(true, 1, 0),
+            Priority::Probe,
+            Priority::Background,
+        ];
+        let mut waiting: FuturesUnordered<_> =
+            in_order.iter().rev().map(|&urgency| limiter.acquire(urgency).map(move |()| urgency)).collect();
         assert_eq!(waiting.next().now_or_never(), None, "the only turn is taken");
         drop(cancelled);
         for expected in in_order {

@@ -26,6 +26,9 @@ pub(crate) struct Traffic {
 
 /// Reads whether the destination of a routing step gets traffic, whoever sent it there.
 pub(crate) trait ReadTraffic: Send + Sync + Sized + 'static {
+    /// See [`Prober::shares_reads`].
+    const SHARES_READS: bool = false;
+
     /// Fails if the answer is not known.
     fn read_traffic(&self, deadline: Instant) -> impl Future<Output = Result<Traffic, Failure>> + Send;
 
@@ -41,6 +44,10 @@ struct TrafficProbe<R> {
 }
 
 impl<R: ReadTraffic> Prober for TrafficProbe<R> {
+    fn shares_reads(&self) -> bool {
+        R::SHARES_READS
+    }
+
     async fn attempt(&self) -> ProbeObservation {
         let started = Instant::now();
         // The read ends first, to give its own reason. Both end before the probe's timeout, which would count as down.

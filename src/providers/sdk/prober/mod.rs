@@ -29,6 +29,7 @@ pub use attempt::run_attempt;
 pub use context::{ProbeBuildError, ProbeClients, ProbeContext};
 pub use evaluate::{check_age, check_role};
 pub(crate) use evaluate::{observation_of, observation_with_facts};
+pub(crate) use prerequisites::wait_for_budget;
 pub use prerequisites::{read_secret, read_server_name, wait_for_rate_limit};
 
 #[allow(deprecated, reason = "the released paths")]

@@ -4,13 +4,18 @@ use std::time::Instant;
 
 use super::classify::ProbeError;
 use super::stage::{Stage, in_stage};
-use crate::sdk::clients::{Api, Clients};
+use crate::sdk::clients::{Api, Clients, LimitedApi};
 use crate::sdk::config::{SecretText, ServerName};
 use kernel::model::CauseKind;
 
 /// Waits for the rate limit that plans and probes share. A timeout is never attributed to the target.
 pub async fn wait_for_rate_limit(clients: &Clients, api: Api, deadline: Instant) -> Result<(), ProbeError> {
-    let paced = in_stage(Stage::Limit, clients.pace(api, deadline)).await;
+    wait_for_budget(clients, LimitedApi::global(api.name()), deadline).await
+}
+
+/// Like [`wait_for_rate_limit`], for the API of one region or cluster.
+pub(crate) async fn wait_for_budget(clients: &Clients, api: LimitedApi, deadline: Instant) -> Result<(), ProbeError> {
+    let paced = in_stage(Stage::Limit, clients.budget(api).wait(deadline)).await;
     paced.map_err(|failure| ProbeError::local(CauseKind::LocalThrottled, failure.reason))
 }
 

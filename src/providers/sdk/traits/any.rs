@@ -59,6 +59,12 @@ pub trait AnyProbe: Send + Sync {
 
     /// See [`Probe::is_light`](super::Probe::is_light).
     fn is_light(&self) -> bool;
+
+    /// See [`Prober::shares_reads`](super::Prober::shares_reads).
+    #[doc(hidden)]
+    fn shares_reads(&self) -> bool {
+        false
+    }
 }
 
 /// Object-safe version of [`Action`].

@@ -15,4 +15,9 @@ pub trait Prober: Send + Sync {
     fn is_light(&self) -> bool {
         false
     }
+
+    /// Returns true if the probe shares its calls with others. Their attempts then start together.
+    fn shares_reads(&self) -> bool {
+        false
+    }
 }

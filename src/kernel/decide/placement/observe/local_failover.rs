@@ -135,9 +135,11 @@ pub(crate) fn request_reports(cx: &mut DecideContext<'_>, now: Now, direction: D
         return;
     }
     let began = outage_start(inputs, now, incident);
+    // A scheduled attempt may have repeated an older answer, to stay within the provider's rate limit.
+    let is_first = inputs.decider.state(direction.index).reports_requested < Some(began);
     let is_missing = |probe: &&Detector| {
         let has_answered = probe.local_failover.as_ref().is_some_and(|report| report.at >= began);
-        probe.attempted_at() < Some(began) || (!has_answered && is_throttled(probe))
+        probe.attempted_at() < Some(began) || (is_first && has_answered) || (!has_answered && is_throttled(probe))
     };
     let mut missing: Vec<_> =
         database_probes(inputs, direction).filter(is_missing).map(|probe| probe.settings.name.clone()).collect();

@@ -12,7 +12,7 @@ use crate::aws::rds::api::{fetch_cluster, paced_client, verify_serving};
 use crate::aws::rds::status::{cluster_status, has_writer, is_serving};
 use crate::aws::rds::tags::{FAILOVER_TAG, add_tags, check_epoch, new_tag, sanitize_tag, tag_epoch};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
-use crate::sdk::clients::{Api, Clients, Failure};
+use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::failure::WriteFailure;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
@@ -116,7 +116,7 @@ impl TryAction for FailoverCluster {
                 .await
                 .map_err(WriteFailure::preparatory)?;
         }
-        self.clients.pace(Api::Rds, deadline).await?;
+        self.clients.paced("rds", &self.params.region, deadline).await?;
         let request = client
             .failover_db_cluster()
             .db_cluster_identifier(&self.params.cluster)

@@ -16,10 +16,6 @@ pub(crate) enum Membership<'a> {
     Detached,
 }
 
-/// Finds the global database `name` in a response.
-pub(crate) fn find_global<'a>(listed: &'a [GlobalCluster], name: &str) -> Option<&'a GlobalCluster> {
-    listed.iter().find(|global| global.global_cluster_identifier().is_some_and(|id| id.eq_ignore_ascii_case(name)))
-}
 
 /// Finds a member by its ARN, or by its identifier in `region`.
 pub(crate) fn find_member<'a>(

@@ -187,7 +187,7 @@ impl Fence {
             ("GroupDescription", "Fences databases. Do not add inbound rules."),
         ];
         input.extend(vpc(db_instance).map(|vpc| ("VpcId", vpc)));
-        let region = self.clients.paced_aws(&self.params.region, deadline).await?;
+        let region = self.clients.paced("ec2", &self.params.region, deadline).await?;
         let request = Request::query("ec2", "2016-11-15", "CreateSecurityGroup", &input);
         let signed = request.sign(&self.clients, &region, deadline).await?;
         let permit = context.acquire_permit()?;

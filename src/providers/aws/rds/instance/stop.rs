@@ -13,7 +13,7 @@ use crate::aws::rds::api::{fetch_instance, paced_client};
 use crate::aws::rds::status::{instance_status, is_unrecoverable, parent_cluster, replication_source};
 use crate::aws::rds::tags::{check_epoch, tag_epoch};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
-use crate::sdk::clients::{Api, Clients, Failure};
+use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
@@ -73,7 +73,7 @@ impl Stop {
         check_epoch(context, &self.params.instance, db_instance.tag_list())?;
         let tag_note =
             tag_epoch(context, client, db_instance.db_instance_arn(), db_instance.tag_list(), deadline).await?;
-        self.clients.pace(Api::Rds, deadline).await?;
+        self.clients.paced("rds", &self.params.region, deadline).await?;
         Ok(tag_note)
     }
 }

@@ -1,0 +1,69 @@
+//! The last answers of a shared reader, for the keys that probes and readiness have asked for.
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use crate::sdk::failure::{Failure, FailureKind};
+
+/// No older answer is used, and a key that nobody has asked for in this time is forgotten.
+const MAX_AGE: Duration = Duration::from_secs(600);
+
+struct Entry<V> {
+    answer: Option<Result<V, Failure>>,
+    /// The time at which the call for `answer` was sent. The answer to an earlier call is not stored.
+    since: Instant,
+    asked_at: Instant,
+}
+
+pub(super) struct Recent<V>(HashMap<String, Entry<V>>);
+
+impl<V: Clone> Recent<V> {
+    pub(super) fn new() -> Self {
+        Self(HashMap::new())
+    }
+
+    /// Returns the last answer with the time of its call, and has the next ones stored.
+    pub(super) fn get(&mut self, key: &str) -> Option<(Instant, &Result<V, Failure>)> {
+        let now = Instant::now();
+        let entry = self.0.entry(key.to_owned()).or_insert(Entry { answer: None, since: now, asked_at: now });
+        entry.asked_at = now;
+        if now - entry.since > MAX_AGE {
+            entry.answer = None;
+        }
+        Some((entry.since, entry.answer.as_ref()?))
+    }
+
+    /// Makes sure that nobody gets the answer to a call that was sent before now.
+    pub(super) fn invalidate(&mut self, key: &str) {
+        if let Some(entry) = self.0.get_mut(key) {
+            (entry.answer, entry.since) = (None, Instant::now());
+        }
+    }
+
+    pub(super) fn store(&mut self, key: &str, sent_at: Instant, answer: &Result<V, Failure>) {
+        let Some(entry) = self.0.get_mut(key).filter(|entry| entry.since <= sent_at) else { return };
+        entry.answer = match answer {
+            Err(failure) if is_throttled(failure) => return,
+            Err(failure) if failure.kind.before_sending() == FailureKind::Again => None,
+            answer => Some(answer.clone()),
+        };
+        entry.since = sent_at;
+    }
+
+    /// Returns all keys, those with the oldest answers first.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &String> {
+        let mut entries: Vec<_> = self.0.iter().collect();
+        entries.sort_unstable_by_key(|(_, entry)| entry.since);
+        entries.into_iter().map(|(key, _)| key)
+    }
+
+    pub(super) fn forget_unused(&mut self) {
+        let now = Instant::now();
+        self.0.retain(|_, entry| now - entry.asked_at <= MAX_AGE);
+    }
+}
+
+/// True if the API works, and only had no room for the call.
+pub(super) fn is_throttled(failure: &Failure) -> bool {
+    failure.code.as_deref().is_some_and(|code| code.starts_with("Throttl"))
+}
