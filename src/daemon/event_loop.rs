@@ -211,6 +211,7 @@ impl EventLoop {
         self.driver.journal().sound()?;
         if let Some(member) = &mut self.member {
             member.on_heartbeat(&mut self.driver)?;
+            member.compare_abilities(&mut self.driver, &self.readiness)?;
         }
         self.driver.on_heartbeat()?;
         if self.anchors.is_due() {

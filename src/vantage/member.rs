@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 use axum::routing::get;
 use axum::{Json, Router};
 use reqwest::tls::TlsInfo;
+use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 use url::Url;
 
 use super::identity::{CertificateSubject, parse_subject};
-use crate::store::etcd::{MemberReport, PeerState};
+use crate::store::etcd::{Ability, MemberReport, PeerState};
 use kernel::model::VantageId;
 use providers::sdk::failure::format_error_chain;
 
@@ -22,9 +23,18 @@ const MAX_RESPONSE_BYTES: u64 = 64 << 10;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
+/// A member's response. Earlier releases send only the report.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct MemberResponse {
+    #[serde(flatten)]
+    pub(crate) report: MemberReport,
+    pub(crate) ability: Option<Ability>,
+}
+
 /// Builds the read-only status route, open to any holder of a vantage certificate.
 pub fn router(peers: PeerState) -> Router {
-    Router::new().route(PATH, get(move || std::future::ready(Json(peers.report()))))
+    let respond = move || Json(MemberResponse { report: peers.report(), ability: peers.own_ability() });
+    Router::new().route(PATH, get(move || std::future::ready(respond())))
 }
 
 /// Fetches one member's status, together with the identity in its certificate.
@@ -34,8 +44,16 @@ pub fn router(peers: PeerState) -> Router {
 pub async fn fetch_report(
     client: &reqwest::Client,
     name: &VantageId,
-    mut url: Url,
+    url: Url,
 ) -> Result<(MemberReport, CertificateSubject), String> {
+    fetch(client, name, url).await.map(|(response, subject)| (response.report, subject))
+}
+
+pub(crate) async fn fetch(
+    client: &reqwest::Client,
+    name: &VantageId,
+    mut url: Url,
+) -> Result<(MemberResponse, CertificateSubject), String> {
     url.set_path(PATH);
     let transport_error = |error: reqwest::Error| format_error_chain(&error.without_url());
     let response = client.get(url).timeout(REQUEST_TIMEOUT).send().await.map_err(transport_error)?;
@@ -59,8 +77,11 @@ pub async fn poll_loop(
     let polling = async {
         loop {
             let sent_at = Instant::now();
-            let result = fetch_report(&client, &name, url.clone()).await;
-            peers.record_response(&name, sent_at.elapsed(), result.ok().map(|(report, _)| report.standing));
+            let response = fetch(&client, &name, url.clone()).await.ok();
+            let (standing, ability) =
+                response.map(|(response, _)| (response.report.standing, response.ability)).unzip();
+            peers.set_ability(&name, ability.flatten());
+            peers.record_response(&name, sent_at.elapsed(), standing);
             tokio::time::sleep_until((sent_at + POLL_INTERVAL).into()).await;
         }
     };

@@ -9,11 +9,13 @@ use tokio::sync::watch;
 use super::clock_warnings::ClockWarnings;
 use super::config_drift::DriftDetector;
 use super::roster::Roster;
+use super::succession::Succession;
 use super::{clock_warnings, config_drift, standalone};
 use crate::api::auth::caller::{Identity, identify_token};
 use crate::api::auth::peer::Gate;
 use crate::daemon::driver::EngineDriver;
 use crate::daemon::handle::ReplySender;
+use crate::daemon::readiness::monitor::ReadinessMonitor;
 use crate::daemon::voting::witness_poller::WitnessPoller;
 use crate::store::etcd::{Cluster, ClusterEvent, MemberPayload, MemberRequest, PeerState, Reply};
 use crate::vantage::wire;
@@ -37,6 +39,7 @@ pub(crate) struct ClusterMember {
     readable_format: Option<u32>,
     clock_warnings: ClockWarnings,
     drift_detector: DriftDetector,
+    succession: Succession,
 }
 
 impl ClusterMember {
@@ -49,6 +52,7 @@ impl ClusterMember {
             readable_format: None,
             clock_warnings: ClockWarnings::default(),
             drift_detector: DriftDetector::default(),
+            succession: Succession::default(),
         }
     }
 
@@ -227,6 +231,35 @@ impl ClusterMember {
         if is_idle { self.peers().query(|peers, now| peers.yield_reason(now)) } else { None }
     }
 
+    /// Tells the others what this member could not fail over. A leader hands over to a member that could do more.
+    pub(crate) fn compare_abilities(
+        &mut self,
+        driver: &mut EngineDriver,
+        readiness: &ReadinessMonitor,
+    ) -> Result<(), JournalError> {
+        let status = driver.status().latest();
+        let ability = readiness.ability(driver.engine(), driver.now(), &status);
+        self.peers().set_ability(driver.name(), ability.clone());
+        let (own, now, members) = (ability.unwrap_or_default(), Instant::now(), self.roster.borrow().candidates());
+        // A policy that has changed for all must not make those look better that have yet to notice.
+        if self.succession.has_new_obstacle(&members) && own.obstacle_count() == 0 && readiness.is_automatic() {
+            readiness.request_check();
+        }
+        let outages = status.scenarios.iter().filter(|view| view.incident.is_some() && view.recovered.is_none());
+        let down: Vec<_> = outages.filter_map(|view| view.service.as_ref()).collect();
+        let successor = self.succession.choose(now, &own, &members, &down);
+        let Some((successor, obstacle)) = successor.zip(own.summary()) else { return Ok(()) };
+        if !driver.is_elected() || driver.mutations_in_flight() > 0 {
+            return Ok(());
+        }
+        self.succession.record_hand_over(now);
+        self.cluster.transfer_leadership(self.elected_term, Some(successor.clone()));
+        self.follow(
+            driver,
+            &StepDownReason::Lost { why: format!("{successor} takes over, because this one {obstacle}") },
+        )
+    }
+
     /// Pages if another member's configuration has drifted. Only the leader does this.
     pub(crate) fn notify_config_drift(&mut self, driver: &mut EngineDriver) -> Result<(), JournalError> {
         let differences = self.roster.borrow().config_differences(driver.name());
@@ -259,10 +292,14 @@ impl ClusterMember {
     }
 
     fn step_down(&self, driver: &mut EngineDriver, reason: &StepDownReason) -> Result<(), JournalError> {
-        self.cluster.standalone_journal().leave();
         if driver.is_elected() && matches!(reason, StepDownReason::Lost { .. }) {
             self.cluster.resign(self.elected_term);
         }
+        self.follow(driver, reason)
+    }
+
+    fn follow(&self, driver: &mut EngineDriver, reason: &StepDownReason) -> Result<(), JournalError> {
+        self.cluster.standalone_journal().leave();
         tracing::warn!("this member is no longer the leader: {reason}");
         driver.reset_as_follower(reason)
     }

@@ -6,3 +6,4 @@ pub(super) mod join;
 pub(super) mod member;
 pub(super) mod roster;
 mod standalone;
+mod succession;

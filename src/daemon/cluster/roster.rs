@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use super::config_drift;
+use super::succession::{self, Candidate};
 use crate::store::etcd::{MemberInfo, PeerState};
 use kernel::Membership;
 use kernel::model::{JournalFormat, VantageId};
-use kernel::report::view::{MemberView, MembershipView};
+use kernel::report::view::{MemberView, MembershipView, StatusView};
 
 /// Maximum number of distinct reasons paged during one store outage.
 const MAX_PAGED_REASONS: usize = 6;
@@ -66,6 +67,22 @@ impl Roster {
                 false => Some(format!("{successor} is not a member that reaches etcd")),
             }
         })
+    }
+
+    /// Returns the members that run and could lead.
+    pub(super) fn candidates(&self) -> Vec<Candidate> {
+        let eligible = self.live_members.iter().filter(|info| self.ineligibility_reason(&info.name).is_none());
+        let candidate = |info: &MemberInfo| Candidate {
+            name: info.name.clone(),
+            domain: info.domain.clone(),
+            ability: self.peers.ability(&info.name),
+        };
+        eligible.map(candidate).collect()
+    }
+
+    /// Takes the protection from the services that only a member in their own region could fail over.
+    pub(crate) fn apply_to(&self, status: &mut StatusView) {
+        succession::mark_unprotected(status, &self.candidates());
     }
 
     /// Describes each member whose configuration differs from this member's.

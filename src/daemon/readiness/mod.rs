@@ -1,5 +1,6 @@
 //! Keeps the readiness of plans, receivers and standbys current, and announces its changes.
 
+mod ability;
 pub(crate) mod announced;
 pub(super) mod monitor;
 mod receivers;

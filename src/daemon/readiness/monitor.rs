@@ -1,7 +1,7 @@
 //! Checks the readiness of all plans in the background: after startup, after a reload, on request and every few
 //! minutes. Between these rounds it renews the results that decide protection.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -9,11 +9,13 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
+use super::ability::own_ability;
 use super::receivers::{ALERT_PREFIX, monitor_receivers, not_ready};
 use super::renewals::{Renewals, is_disturbed};
 use super::results::Results;
 use crate::daemon::clock::Clock;
 use crate::readiness::{Baseline, Evaluator, PeerCertificates, PlannedRun, ReadinessConfig, Standbys, StatusSummary};
+use crate::store::etcd::Ability;
 use crate::store::is_disk_full;
 use kernel::Engine;
 use kernel::model::{
@@ -24,7 +26,7 @@ use kernel::report::readiness::{ReadinessChange, next_due, readiness_change};
 use kernel::report::view::{ReadinessView, ReceiverReadiness, StatusView};
 use kernel::wording::names::PlanNames;
 use providers::notify::NotifyFrom;
-use providers::sdk::clients::Clients;
+use providers::sdk::clients::{Clients, in_background};
 
 /// Delay before the first check. By then the probes have reported, and a daemon started during an outage has begun its
 /// run.
@@ -95,6 +97,7 @@ impl ReadinessMonitor {
             notices: notice_tx,
             clock: Clock::new(),
             round: VecDeque::new(),
+            round_started: Instant::now(),
             renewals: Renewals::default(),
             unreported: BTreeSet::new(),
             runs_since: None,
@@ -151,6 +154,16 @@ impl ReadinessMonitor {
         let results = self.results();
         let plans = results.plans.values().map(|checked| checked.readiness.clone()).collect();
         ReadinessView { rounds: results.rounds, evaluating: results.is_round_active, plans }
+    }
+
+    /// Returns the services that this member could not fail over, or `None` before it has checked its plans.
+    pub(crate) fn ability(&self, engine: &Engine, now: Now, status: &StatusView) -> Option<Ability> {
+        own_ability(engine, now, status, self.is_automatic().then_some(&*self.results()))
+    }
+
+    /// False if plans are checked only on request.
+    pub(crate) fn is_automatic(&self) -> bool {
+        self.0.config.borrow().is_automatic()
     }
 
     /// Returns the latest result for each receiver.
@@ -220,6 +233,8 @@ struct ReadinessTask {
     clock: Clock,
     /// The plans that the current round has yet to check.
     round: VecDeque<PlanName>,
+    /// The plans of a round share all that was read since its start.
+    round_started: Instant,
     renewals: Renewals,
     /// The plans whose newest result is neither announced nor stored.
     unreported: BTreeSet<PlanName>,
@@ -316,7 +331,11 @@ impl ReadinessTask {
         let (config, status) = (self.config(), self.latest_status());
         let deciding: BTreeSet<&PlanName> = status.scenarios.iter().filter_map(|view| view.plan.as_ref()).collect();
         self.round = config.plans.iter().map(|plan| plan.name.clone()).collect();
-        self.round.make_contiguous().sort_by_cached_key(|plan| !deciding.contains(plan));
+        // Plans of the same kind ask the same APIs, and so can share their calls.
+        let titles: PlanNames<'_> = config.plans.iter().map(|plan| &plan.name).collect();
+        let kind = |plan: &PlanName| titles.generated(plan).map(|generated| generated.procedure.to_string());
+        self.round.make_contiguous().sort_by_cached_key(|plan| (!deciding.contains(plan), kind(plan)));
+        self.round_started = Instant::now();
         self.monitor.results().is_round_active = true;
     }
 
@@ -332,18 +351,22 @@ impl ReadinessTask {
     /// Checks the next few renewals, and as many plans of the round.
     async fn check_next(&mut self, config: &ReadinessConfig) {
         let workers = config.plans.len().div_ceil(PLANS_PER_WORKER).clamp(1, MAX_WORKERS);
-        let mut names: BTreeSet<PlanName> = std::iter::from_fn(|| self.renewals.pop()).take(workers).collect();
+        let mut names: BTreeMap<PlanName, Instant> = std::iter::from_fn(|| self.renewals.pop()).take(workers).collect();
         if !self.yields_to_runs() {
-            names.extend(std::iter::from_fn(|| self.round.pop_front()).take(workers));
+            for name in std::iter::from_fn(|| self.round.pop_front()).take(workers) {
+                let since = names.entry(name).or_insert(self.round_started);
+                *since = self.round_started.max(*since);
+            }
         }
         let (status, at) = (self.latest_status(), self.clock.now().wall);
-        names.retain(|name| !is_disturbed(config, &status, name));
-        let plans: Vec<_> = names.iter().filter_map(|name| config.plan(name)).collect();
+        names.retain(|name, _| !is_disturbed(config, &status, name));
+        let plans: Vec<_> = names.keys().filter_map(|name| config.plan(name)).collect();
         let (evaluator, summary) = (&self.monitor.0.evaluator, StatusSummary::new(config, &status));
         let mut checks = Vec::new();
         for plan in &plans {
             let (lags, last_good) = (self.standbys.lags(), self.baseline.good.get(&plan.name));
-            checks.push(evaluator.evaluate_summarized(config, plan, at, (Some(&*status), &summary), lags, last_good));
+            let check = evaluator.evaluate_summarized(config, plan, at, (Some(&*status), &summary), lags, last_good);
+            checks.push(in_background(names[&plan.name], check));
         }
         let results = futures::future::join_all(checks).await;
         let newest = self.latest_status();

@@ -2,8 +2,8 @@
 //! decides protection and is getting old, and those that have failed recently. A change to one service thus costs the
 //! calls of that service alone.
 
-use std::collections::{HashMap, HashSet, VecDeque};
-use std::time::Duration;
+use std::collections::{HashMap, VecDeque};
+use std::time::{Duration, Instant};
 
 use super::results::Results;
 use crate::readiness::ReadinessConfig;
@@ -61,7 +61,8 @@ pub(super) fn is_disturbed(config: &ReadinessConfig, status: &StatusView, plan: 
 pub(super) struct Renewals {
     situations: HashMap<ScenarioName, Situation>,
     queue: VecDeque<PlanName>,
-    queued: HashSet<PlanName>,
+    /// For each of them, the last time at which there was a reason for it.
+    queued: HashMap<PlanName, Instant>,
 }
 
 impl Renewals {
@@ -111,15 +112,14 @@ impl Renewals {
     }
 
     fn push(&mut self, plan: &PlanName) {
-        if self.queued.insert(plan.clone()) {
+        if self.queued.insert(plan.clone(), Instant::now()).is_none() {
             self.queue.push_back(plan.clone());
         }
     }
 
-    pub(super) fn pop(&mut self) -> Option<PlanName> {
-        let plan = self.queue.pop_front()?;
-        self.queued.remove(&plan);
-        Some(plan)
+    /// Returns the next plan, and the time before which nothing may have been read for its check.
+    pub(super) fn pop(&mut self) -> Option<(PlanName, Instant)> {
+        self.queued.remove_entry(&self.queue.pop_front()?)
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -62,6 +62,11 @@ impl Results {
         self.plans.get(plan).map(|checked| &checked.summary)
     }
 
+    /// Returns the permission that this process lacks for the plan.
+    pub(super) fn denial(&self, plan: &PlanName) -> Option<String> {
+        denial(&self.plans.get(plan).filter(|checked| checked.summary.verdict != Readiness::Ready)?.readiness)
+    }
+
     /// Adds the results to a status, with their effect on protection.
     pub(super) fn apply_to(&self, config: &ReadinessConfig, mut status: StatusView) -> StatusView {
         let mut deciding = Vec::new();
@@ -133,15 +138,20 @@ impl Results {
         if reprotect.verdict == Readiness::Ready {
             return None;
         }
-        let is_obstacle = |finding: &Finding| finding.aspect == Aspect::Permitted && !spares_service(finding);
-        match combine(reprotect.findings().filter(|(_, finding)| is_obstacle(finding))) {
-            Readiness::NotReady { reason } => {
-                let plan = (PlanNames::from_iter([]).generated(&reprotect.plan))
-                    .map_or_else(|| reprotect.plan.to_string(), |generated| generated.procedure.to_string());
-                Some(format!("there would be no way back: {plan}: {reason}"))
-            }
-            Readiness::Ready | Readiness::Unknown { .. } => None,
-        }
+        let reason = denial(reprotect)?;
+        let plan = (PlanNames::from_iter([]).generated(&reprotect.plan))
+            .map_or_else(|| reprotect.plan.to_string(), |generated| generated.procedure.to_string());
+        Some(format!("there would be no way back: {plan}: {reason}"))
+    }
+}
+
+/// Returns the permission that a plan lacks.
+fn denial(plan: &PlanReadiness) -> Option<String> {
+    match combine(
+        plan.findings().filter(|(_, finding)| finding.aspect == Aspect::Permitted && !spares_service(finding)),
+    ) {
+        Readiness::NotReady { reason } => Some(reason),
+        Readiness::Ready | Readiness::Unknown { .. } => None,
     }
 }
 

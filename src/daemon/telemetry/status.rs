@@ -48,12 +48,11 @@ impl StatusPublisher {
     pub(crate) fn build_view(&self, engine: &Engine, now: Now) -> StatusView {
         let local_name = &engine.settings().name;
         let members = self.roster.as_ref().map(|roster| roster.borrow().view(local_name, engine.membership()));
-        StatusView {
-            members,
-            config: self.config.clone(),
-            receivers: self.readiness.receivers(),
-            ..self.readiness.status(engine, now)
+        let mut status = self.readiness.status(engine, now);
+        if let Some(roster) = &self.roster {
+            roster.borrow().apply_to(&mut status);
         }
+        StatusView { members, config: self.config.clone(), receivers: self.readiness.receivers(), ..status }
     }
 
     pub(crate) fn publish(&self, view: StatusView) {

@@ -13,13 +13,13 @@ use super::client::{EtcdClient, EtcdError};
 use super::cluster::Cluster;
 use super::journal::{EtcdAuthority, EtcdJournal};
 use super::repair::restore_missing_records;
-use super::replication;
 use super::replication::{ReplicationError, parse_tail_seq};
 use super::shared::{ResignRequest, Shared, now};
 use super::snapshot::{ClusterSnapshot, fetch_snapshot};
 use super::trim::Trimmer;
 use super::{
-    ClusterEvent, EtcdSettings, MemberInfo, PeerState, StandaloneJournal, peer_state, requests, restore_marker,
+    ClusterEvent, EtcdSettings, MemberInfo, PeerState, StandaloneJournal, peer_state, replication, requests,
+    restore_marker,
 };
 use crate::store::{SqliteAuthority, SqliteJournal};
 use crate::sync::lock;
@@ -53,6 +53,7 @@ pub fn join(
     let shared = Arc::new(Shared {
         standalone_journal: Mutex::new(standalone_journal),
         peers: Mutex::new(peers),
+        abilities: Mutex::default(),
         awaited_path,
         store_health: Mutex::new(Err("etcd has not answered yet".to_owned())),
         keep_records: settings.keep_records,

@@ -12,6 +12,7 @@
 //! One task renews the lease and polls the keys. It uses no watch stream, which could stall unnoticed. The task has its
 //! own thread, so nothing that blocks the daemon delays a renewal.
 
+mod ability;
 mod client;
 mod cluster;
 mod elector;
@@ -28,6 +29,7 @@ mod standalone_journal;
 mod trim;
 
 pub use crate::compat::commands::{ForwardedPayload, ForwardedRequest};
+pub(crate) use ability::Ability;
 pub use client::settings::{EtcdSettings, EtcdTls};
 pub use client::{EndpointState, EtcdError, inspect};
 pub use cluster::Cluster;

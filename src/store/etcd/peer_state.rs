@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::ability::Ability;
 use super::shared::{Shared, now};
 use super::standalone_journal;
 use crate::sync::lock;
@@ -67,6 +68,23 @@ impl PeerState {
     /// Records the result and latency of a request to a peer.
     pub fn record_response(&self, name: &VantageId, latency: Duration, status: Option<PeerStatus>) {
         self.update(|peers| peers.record_response(name, (now().minus(latency), now()), status));
+    }
+
+    /// Stores what a member, which may be this one, has reported about the services that it could fail over.
+    pub(crate) fn set_ability(&self, name: &VantageId, ability: Option<Ability>) {
+        let mut abilities = lock(&self.0.abilities);
+        match ability {
+            Some(ability) => abilities.insert(name.clone(), ability),
+            None => abilities.remove(name),
+        };
+    }
+
+    pub(crate) fn ability(&self, name: &VantageId) -> Option<Ability> {
+        lock(&self.0.abilities).get(name).cloned()
+    }
+
+    pub(crate) fn own_ability(&self) -> Option<Ability> {
+        self.ability(&self.0.local_member.name)
     }
 
     /// See [`Peers::retain`].

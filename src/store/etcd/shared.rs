@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
+use super::ability::Ability;
 use super::client::EtcdClient;
 use super::client::keys::Keys;
 use super::messages::MemberInfo;
@@ -39,6 +40,8 @@ pub(super) struct Shared {
     pub(super) keep_records: u64,
     pub(super) standalone_journal: Mutex<StandaloneJournal>,
     pub(super) peers: Mutex<Peers>,
+    /// Those of this member and of the peers that respond, as far as they have reported one.
+    pub(super) abilities: Mutex<BTreeMap<VantageId, Ability>>,
     /// Path of the file that persists [`Peers::awaited`].
     pub(super) awaited_path: PathBuf,
     /// Latency of the last snapshot read, or the error of the last round.

@@ -80,9 +80,12 @@ pub(super) async fn run(global: &Global) -> Result<(), Failure> {
         let url =
             url::Url::parse(&table.url).map_err(|error| Failure::usage(format!("members.{name}.url: {error}")))?;
         let id = VantageId::from(name.as_str());
-        match member::fetch_report(&client, &id, url).await {
-            Ok((report, peer)) => {
+        match member::fetch(&client, &id, url).await {
+            Ok((member::MemberResponse { report, ability }, peer)) => {
                 add(name, vec![("certificate", check_certificate(peer.not_after))]);
+                if let Some(obstacle) = ability.and_then(|ability| ability.summary()) {
+                    add(name, vec![("failover", Failed(obstacle))]);
+                }
                 reports.insert(id, report);
             }
             Err(reason) => add(
