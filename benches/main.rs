@@ -14,15 +14,14 @@ mod fleet;
 mod act;
 mod campaign;
 mod databases;
+mod declared;
 mod detect;
 mod detection;
 mod executor;
 mod footprint;
-mod limited;
 mod outage;
 mod regional;
 mod runtime;
-mod services;
 mod shared;
 mod support;
 mod switchover;
@@ -35,7 +34,7 @@ use anyhow::Result;
 use crate::detection::{PARTS, SummaryRow};
 
 /// The benchmarks that run if none is named.
-const BENCHES: [&str; 12] = [
+const BENCHES: [&str; 11] = [
     "detect",
     "act",
     "executor",
@@ -44,8 +43,7 @@ const BENCHES: [&str; 12] = [
     "switchover",
     "databases",
     "shared",
-    "services",
-    "limited",
+    "declared",
     "years",
     "footprint",
 ];
@@ -125,7 +123,6 @@ fn run_helper(part: &str, rest: &[String]) -> Option<ExitCode> {
     match part {
         support::target::FLAG => Some(support::target::serve(rest)),
         campaign::PARTICIPANT_FLAG => Some(campaign::run_participant()),
-        services::FLOOR_FLAG => Some(services::run_connect_loop(rest)),
         detection::counting_server::FLAG => Some(detection::counting_server::serve(rest)),
         detection::cost::FLOOR_FLAG => Some(detection::cost::run_floor(rest)),
         detection::blackbox::FLAG => Some(detection::blackbox::scrape(rest)),
@@ -145,8 +142,7 @@ async fn run_bench(bench: &str) -> Result<()> {
         "databases" => databases::bench().await,
         "shared" => shared::bench().await,
         "switchover" => switchover::bench(rounds(20)).await,
-        "services" => services::bench().await,
-        "limited" => limited::bench().await,
+        "declared" => declared::bench(),
         "years" => years::bench().await,
         _ => footprint::bench(rounds(15)).await,
     }

@@ -2,6 +2,7 @@
 //! `FAILOVERD_BENCH_SERVICES` sets the larger number.
 
 use std::fmt::Write;
+use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -10,13 +11,14 @@ use anyhow::{Context, Result, bail, ensure};
 use failoverd::api::client::Client;
 use kernel::model::{Decision, HoldReason};
 use tempfile::TempDir;
+use tokio::net::TcpListener;
+use tokio::task::JoinHandle;
 
 use crate::detection::SummaryRow;
 use crate::detection::cores::cpu_time;
 use crate::detection::counting_server::CountingServer;
 use crate::fleet::process::{Failoverd, RunningProcess};
 use crate::fleet::{http_client, port, scratch_dir};
-use crate::services::tcp_server;
 use crate::support::harness;
 use crate::support::memory::MB;
 use crate::support::stats::{ResultsTable, format_ratio};
@@ -291,4 +293,16 @@ async fn measure(services: usize) -> Result<Measurements> {
     measured.requests.extend(daemon.time_commands(&AFTERWARDS, &incident).await);
     measured.peak_megabytes = peak_megabytes(pid)?;
     Ok(measured)
+}
+
+/// Starts a server that accepts and closes every connection until its task is aborted.
+async fn tcp_server() -> Result<(SocketAddr, JoinHandle<()>)> {
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let address = listener.local_addr()?;
+    let serve = async move {
+        while let Ok((connection, _)) = listener.accept().await {
+            drop(connection);
+        }
+    };
+    Ok((address, tokio::spawn(serve)))
 }

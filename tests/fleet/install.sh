@@ -43,7 +43,7 @@ long           chromium                      chromium
 long           fonts-dejavu-core             /usr/share/fonts/truetype/dejavu
 long           exim4-daemon-light            exim4                                         exim4
 long           faketime                      faketime
-long           nginx                         nginx                                         nginx
+long,benches   nginx                         nginx                                         nginx
 long,benches   pgbouncer                     /usr/sbin/pgbouncer                           pgbouncer
 long,benches   patroni                       patroni                                       patroni
 long,benches   python3-etcd                  /usr/lib/python3/dist-packages/etcd

@@ -7,6 +7,7 @@ mod incidents;
 mod lifecycle;
 mod logs;
 mod many_probes;
+mod many_services;
 mod metrics;
 mod probe_budgets;
 mod readiness;
