@@ -81,7 +81,13 @@ impl Renewals {
             // A check just before an outage was detected has blamed the standby for it.
             let has_failed = last.is_some_and(|last| matches!(last.verdict, Readiness::NotReady { .. }));
             match current {
-                Situation::Steady { .. } if has_changed => self.push_related(config, plan),
+                Situation::Steady { .. } if has_changed => {
+                    self.push_related(config, plan);
+                    // Until it is renewed, a failure from before the change keeps the service unprotected, and pages.
+                    if has_failed {
+                        self.move_to_front(plan);
+                    }
+                }
                 Situation::Outage if has_changed && has_failed => self.push(plan),
                 _ if age >= RENEW_AFTER => {
                     self.push(plan);
@@ -114,6 +120,13 @@ impl Renewals {
     fn push(&mut self, plan: &PlanName) {
         if self.queued.insert(plan.clone(), Instant::now()).is_none() {
             self.queue.push_back(plan.clone());
+        }
+    }
+
+    fn move_to_front(&mut self, plan: &PlanName) {
+        let position = self.queue.iter().rposition(|queued| queued == plan);
+        if let Some(plan) = position.and_then(|position| self.queue.remove(position)) {
+            self.queue.push_front(plan);
         }
     }
 
