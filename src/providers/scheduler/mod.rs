@@ -427,12 +427,16 @@ impl<E: From<SchedulerEvent> + Send + 'static> Scheduler<E> {
         let is_routine =
             reason == StartReason::Scheduled && slot.spec.fast_interval.min(slot.spec.interval) >= ROUTINE_INTERVAL;
         let demand = if is_routine { Demand::Routine } else { Demand::Fresh };
+        // Attempts that are due together report the same start. The lag of a standby counts only if it was not measured
+        // after the last success of its primary.
+        let common_start =
+            if probe.shares_reads() && reason == StartReason::Scheduled { slot.last_due() } else { None };
         slot.record_start(now);
         self.stats.started += 1;
         let attempt = {
             let probe = Arc::clone(&probe);
             async move {
-                let started = Instant::now();
+                let started = common_start.unwrap_or_else(Instant::now);
                 let observation = demand.scope(crate::sdk::prober::run_attempt(&*probe, timeout)).await;
                 (started, Instant::now(), observation)
             }

@@ -49,6 +49,19 @@ impl Slot {
         self.pace == Pace::Normal
     }
 
+    fn step(&self) -> Duration {
+        let step = match self.pace {
+            Pace::Normal => self.spec.interval,
+            Pace::Fast => self.spec.fast_interval,
+        };
+        step.clamp(MIN_INTERVAL, MAX_INTERVAL)
+    }
+
+    /// Returns the point of its schedule before the next start.
+    pub(super) fn last_due(&self) -> Option<Instant> {
+        self.due.checked_sub(self.step())
+    }
+
     /// Records that an attempt starts now.
     pub(super) fn record_start(&mut self, now: Instant) {
         self.last_start = Some(now);
@@ -182,12 +195,7 @@ impl Schedule {
         }
         let Reverse((_, id)) = heap.pop()?;
         let slot = self.get_mut(id)?;
-        let step = match slot.pace {
-            Pace::Normal => slot.spec.interval,
-            Pace::Fast => slot.spec.fast_interval,
-        }
-        .clamp(MIN_INTERVAL, MAX_INTERVAL);
-        slot.due = next_after(slot.due, step, now);
+        slot.due = next_after(slot.due, slot.step(), now);
         let (pace, due) = (slot.pace, slot.due);
         self.enqueue(pace, due, id);
         Some(id)
