@@ -3,6 +3,7 @@
 
 #![allow(missing_docs, deprecated, clippy::all, reason = "each item is documented and linted under its present name")]
 
+pub(crate) mod api_calls;
 pub mod aws;
 pub mod clients;
 pub mod halt;
