@@ -19,9 +19,7 @@ use crate::readiness::locations::Locator;
 use kernel::model::time_format::format_span;
 use kernel::model::{Mode, ServiceName, Settings};
 use kernel::plan::layout::Shortfall;
-use kernel::plan::{
-    Units, cache_time_of, delayed_recoveries, left_region, pause_of_switchover, recovery_budgets,
-};
+use kernel::plan::{Units, cache_time_of, delayed_recoveries, left_region, pause_of_switchover, recovery_budgets};
 use kernel::wording::names::PlanNames;
 use providers::loader;
 use providers::registry::{record_ttl, touches};

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::notices::{Inputs, muted};
-use crate::model::{AlertCause, AlertStatus, Importance, MonoTime, Notice, Purpose, RouteName, ScenarioName, ServiceName};
+use crate::model::{
+    AlertCause, AlertStatus, Importance, MonoTime, Notice, Purpose, RouteName, ScenarioName, ServiceName,
+};
 use crate::wording::Addition;
 
 /// The time that probes get to confirm a fence that has ended.
@@ -16,9 +18,9 @@ pub(super) struct Fences {
     /// The receivers that have had their page.
     paged: BTreeSet<Option<Vec<RouteName>>>,
     /// The other pages.
-held: BTreeMap<ServiceName, Notice>,
-/// The last time at which each fence was under way, until probes have had the time to confirm it.
-last_seen: BTreeMap<ServiceName, MonoTime>,
+    held: BTreeMap<ServiceName, Notice>,
+    /// The last time at which each fence was under way, until probes have had the time to confirm it.
+    last_seen: BTreeMap<ServiceName, MonoTime>,
 }
 
 fn service_of<'a>(inputs: Inputs<'a>, scenario: &ScenarioName) -> Option<&'a ServiceName> {
@@ -44,12 +46,12 @@ impl Fences {
             return notice;
         }
         let fenced = being_fenced(inputs);
-if !fenced.contains(service) && !self.last_seen.contains_key(service) {
-return notice;
+        if !fenced.contains(service) && !self.last_seen.contains_key(service) {
+            return notice;
         }
         if self.paged.contains(&notice.routes) {
             self.held.insert(service.clone(), notice.clone());
-self.last_seen.entry(service.clone()).or_insert(inputs.now.mono);
+            self.last_seen.entry(service.clone()).or_insert(inputs.now.mono);
             return muted(notice);
         }
         if fenced.len() < 2 {
@@ -61,10 +63,12 @@ self.last_seen.entry(service.clone()).or_insert(inputs.now.mono);
 
     /// Returns the pages of the services whose fence has stopped, or has ended without effect.
     pub(super) fn take_due(&mut self, inputs: Inputs<'_>) -> Vec<Notice> {
-let now = inputs.now.mono;
-self.last_seen.extend(being_fenced(inputs).into_iter().map(|service| (service.clone(), now)));
-self.last_seen.retain(|_, seen| now < *seen + CONFIRMATION);
-if self.last_seen.is_empty() { self.paged.clear(); }
-self.held.extract_if(.., |service, _| !self.last_seen.contains_key(service)).map(|(_, page)| page).collect()
+        let now = inputs.now.mono;
+        self.last_seen.extend(being_fenced(inputs).into_iter().map(|service| (service.clone(), now)));
+        self.last_seen.retain(|_, seen| now < *seen + CONFIRMATION);
+        if self.last_seen.is_empty() {
+            self.paged.clear();
+        }
+        self.held.extract_if(.., |service, _| !self.last_seen.contains_key(service)).map(|(_, page)| page).collect()
     }
 }

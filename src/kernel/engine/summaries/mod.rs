@@ -28,7 +28,7 @@ use crate::report::protection::{Protection, Reason};
 pub struct Summaries {
     outages: Outages,
     returns: Returns,
-fences: Fences,
+    fences: Fences,
     planned: PlannedRuns,
 }
 
@@ -78,7 +78,7 @@ impl Summaries {
         let inputs = Inputs { settings, ledger, now };
         let mut due = self.outages.take_due(inputs);
         due.extend(self.returns.take_due(inputs).into_iter().map(|notice| self.fences.filter(inputs, notice)));
-due.extend(self.fences.take_due(inputs));
+        due.extend(self.fences.take_due(inputs));
         due.extend(self.planned.take_due(inputs, &mut self.returns));
         due
     }

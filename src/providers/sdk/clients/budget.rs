@@ -120,9 +120,11 @@ impl Budget {
     }
 
     /// Returns the time between two calls at the full rate.
-pub(super) fn period(&self) -> Duration { Duration::from_secs(1) / self.rate }
+    pub(super) fn period(&self) -> Duration {
+        Duration::from_secs(1) / self.rate
+    }
 
-pub(super) fn no_room(&self) -> Failure {
+    pub(super) fn no_room(&self) -> Failure {
         let Self { rate, service, .. } = self;
         let reason = format!("not called: the limit of {rate} calls a second for {service} left no room in time");
         Failure::retryable(reason).with_code(Some(OWN_LIMIT))

@@ -16,7 +16,6 @@ pub(crate) enum Membership<'a> {
     Detached,
 }
 
-
 /// Finds a member by its ARN, or by its identifier in `region`.
 pub(crate) fn find_member<'a>(
     global: &'a GlobalCluster,
