@@ -6,6 +6,7 @@ use crate::sdk::clients;
 use crate::sdk::config::Limits;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[doc(hidden)]
 pub enum LimitedApi {
     Route53,
     Rds,
