@@ -1,11 +1,11 @@
 //! Finds the services that this member could not fail over with its own rights and from its own place.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use super::results::Results;
 use crate::store::etcd::Ability;
 use kernel::Engine;
-use kernel::model::{Health, Now, ProbeName};
+use kernel::model::{Cause, CauseKind, Health, Now, ProbeName};
 use kernel::report::view::StatusView;
 
 /// Returns `None` while it is too early to say. `results` is `None` if readiness is not checked.
@@ -19,8 +19,11 @@ pub(super) fn own_ability(
         return None;
     }
     let (settings, mut ability) = (engine.settings(), Ability::default());
-    let votes: HashMap<ProbeName, Health> =
-        engine.own_votes(now).into_iter().map(|vote| (vote.probe, vote.health)).collect();
+    // A rate limit or a stall says nothing about this member's rights and reach.
+    let is_busy = |cause: &Cause| matches!(cause.kind, CauseKind::LocalThrottled | CauseKind::Stalled);
+    let votes = engine.own_votes(now).into_iter();
+    let failing = votes.filter(|vote| vote.health != Health::Up && !vote.cause.as_ref().is_some_and(is_busy));
+    let failing: HashSet<ProbeName> = failing.map(|vote| vote.probe).collect();
     let routers: HashMap<_, _> =
         settings.services.iter().filter_map(|own| Some((&own.name, &own.placement.as_ref()?.traffic_probes))).collect();
     for placement in &status.placements {
@@ -33,7 +36,7 @@ pub(super) fn own_ability(
         let mut needed = scenario.replication.iter().map(|pair| &pair.standby).chain(router);
         // What the others do not reach either says nothing about this member.
         let is_up = |probe: &ProbeName| status.probe(probe).is_some_and(|view| view.health == Health::Up);
-        let unreached = needed.find(|probe| is_up(probe) && votes.get(*probe) != Some(&Health::Up));
+        let unreached = needed.find(|probe| is_up(probe) && failing.contains(*probe));
         let obstacle = unreached.map(|probe| format!("its probe {probe} fails"));
         if let Some(reason) = obstacle.or_else(|| results?.denial(plan)) {
             ability.add(&placement.service, &reason);

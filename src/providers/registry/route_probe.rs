@@ -39,6 +39,7 @@ impl ProbeParameters for RouteProbe {
     const CAUSES: &'static [&'static [CauseRow]] = &[&[
         unknown(CauseKind::ControlPlane, "the provider did not answer, or failed"),
         unknown(CauseKind::QueryFailed, "the provider rejected the request, or the record is missing"),
+        unknown(CauseKind::LocalThrottled, "the rate limit of the API, or failoverd's own (`limits`), was reached"),
         unknown(CauseKind::Stalled, "failoverd itself stalled during the attempt"),
     ]];
     const CLOUD: Option<(&'static str, u32)> = Some(("aws", 10));

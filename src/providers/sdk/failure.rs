@@ -44,6 +44,11 @@ pub struct Failure {
 }
 
 impl Failure {
+    /// True if a rate limit, that of AWS or our own, had no room for the call.
+    pub(crate) fn is_throttled(&self) -> bool {
+        self.code.as_deref().is_some_and(|code| code.starts_with("Throttl"))
+    }
+
     /// Creates a failure without an API error code.
     pub fn new(kind: FailureKind, reason: impl AsRef<str>) -> Self {
         Self { kind, code: None, reason: one_line(reason.as_ref()) }

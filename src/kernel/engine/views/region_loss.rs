@@ -191,7 +191,11 @@ fn unread_part(inputs: Inputs<'_>, direction: Direction<'_>) -> Option<Unprotect
     // An API that has not answered yet takes some attempts to count as silent.
     let is_unread = |part: &Detector| match &part.latest {
         Some(latest) => {
-            part.health().is_none() && latest.cause.as_ref().is_some_and(|cause| cause.kind == CauseKind::ControlPlane)
+            part.health().is_none()
+                && latest
+                    .cause
+                    .as_ref()
+                    .is_some_and(|cause| matches!(cause.kind, CauseKind::ControlPlane | CauseKind::LocalThrottled))
         }
         None => true,
     };

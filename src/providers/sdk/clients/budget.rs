@@ -76,10 +76,12 @@ pub(crate) struct Budget {
     rate: u32,
     calls: PriorityLimiter,
     probe_share: PriorityLimiter,
+    /// For the other calls that every member makes. `None` for a daemon that is alone.
+    member_share: Option<PriorityLimiter>,
 }
 
 impl Budget {
-    /// Only the leader has runs, so each of the `members` gets the whole rate, and a part of the share of probes.
+    /// Only the leader has runs, so those get the whole rate. For all other calls, each of the `members` gets a part.
     pub(super) fn new(api: &LimitedApi, limits: &Limits, members: u32) -> Self {
         let rate = api.rate(limits);
         // Stay slightly under the limit: requests can arrive closer together than they were sent, and a throttled one
@@ -91,7 +93,14 @@ impl Budget {
             rate,
             calls: limiter(period, if api.service() == "cloudflare" { CLOUDFLARE_BURST } else { rate }),
             probe_share: limiter(probe_period, ROUTINE_INTERVAL.div_duration_f64(probe_period).ceil() as u32),
+            member_share: (members > 1).then(|| limiter(probe_period / (PROBE_SHARE - 1), rate / members)),
         }
+    }
+
+    /// Returns a budget in which the share of probes has one call for a whole test.
+    #[cfg(test)]
+    pub(super) fn with_small_probe_share(self) -> Self {
+        Self { probe_share: limiter(Duration::from_hours(1), 1), ..self }
     }
 
     /// Waits until the limit allows this task one call. Fails if `deadline` passes first.
@@ -110,9 +119,15 @@ impl Budget {
 
     /// Waits for one call, and returns the priority that has got it. If it `serves_probe`, it may use their share.
     pub(super) async fn acquire(&self, priority: Priority, serves_probe: bool) -> Priority {
+        let free_slot = async {
+            if let (Some(share), Priority::Probe | Priority::Background) = (&self.member_share, priority) {
+                share.acquire(priority).await;
+            }
+            self.calls.acquire(priority).await;
+        };
         tokio::select! {
             biased;
-            () = self.calls.acquire(priority), if priority != Priority::Renewal => return priority,
+            () = free_slot, if priority != Priority::Renewal => return priority,
             () = self.probe_share.acquire(priority), if serves_probe || priority == Priority::Renewal => {}
         }
         self.calls.acquire(Priority::Reserved).await;
@@ -134,4 +149,24 @@ impl Budget {
 fn limiter(period: Duration, burst: u32) -> PriorityLimiter {
     let burst = NonZeroU32::new(burst).unwrap_or(NonZeroU32::MIN);
     PriorityLimiter::new(Quota::with_period(period).unwrap_or(Quota::per_second(burst)).allow_burst(burst))
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+    use kernel::model::Urgency;
+
+    #[tokio::test]
+    async fn only_runs_get_more_than_a_members_part() {
+        let calls_at_once = |priority| {
+            let budget = Budget::new(&LimitedApi::aws("route53", ""), &Limits::default(), 3);
+            (0..4).filter(|_| budget.acquire(priority, false).now_or_never().is_some()).count()
+        };
+        assert_eq!(
+            [Priority::Background, Priority::Probe, Priority::Run(Urgency::default())].map(calls_at_once),
+            [1, 1, 4]
+        );
+    }
 }

@@ -199,7 +199,9 @@ impl<'a> Names<'a> {
         self.probes_in(&self.direction.pair.to).any(|probe| {
             let cause = probe.latest.as_ref().and_then(|latest| latest.cause.as_ref());
             probe.health() == Some(Health::Unknown)
-                && (has_fallen_silent(probe) || cause.is_some_and(|cause| cause.kind == CauseKind::ControlPlane))
+                && (has_fallen_silent(probe)
+                    || cause
+                        .is_some_and(|cause| matches!(cause.kind, CauseKind::ControlPlane | CauseKind::LocalThrottled)))
         })
     }
 

@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout, timeout_at};
 
 use self::batch::Fetch;
 use self::queue::{Claim, Queue, Request, Requests, Waiter};
-use self::recent::{Recent, is_throttled};
+use self::recent::Recent;
 use super::budget::{Budget, ROUTINE_INTERVAL};
 use super::demand::{Demand, Priority};
 use crate::sdk::failure::{Failure, FailureKind};
@@ -156,7 +156,7 @@ impl<V: Clone + Send + Sync + 'static> Reader<V> {
             }
         }
         let mut result = timeout(patience, &mut response).await;
-        let lacks_room = result.is_err() || matches!(&result, Ok(Ok(Err(failure))) if is_throttled(failure));
+        let lacks_room = result.is_err() || matches!(&result, Ok(Ok(Err(failure))) if failure.is_throttled());
         if demand == Demand::Routine
             && lacks_room
             && let Some(answer) = self.last_unless_silent(key)

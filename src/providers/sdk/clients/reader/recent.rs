@@ -43,7 +43,7 @@ impl<V: Clone> Recent<V> {
     pub(super) fn store(&mut self, key: &str, sent_at: Instant, answer: &Result<V, Failure>) {
         let Some(entry) = self.0.get_mut(key).filter(|entry| entry.since <= sent_at) else { return };
         entry.answer = match answer {
-            Err(failure) if is_throttled(failure) => return,
+            Err(failure) if failure.is_throttled() => return,
             Err(failure) if failure.kind.before_sending() == FailureKind::Again => None,
             answer => Some(answer.clone()),
         };
@@ -61,9 +61,4 @@ impl<V: Clone> Recent<V> {
         let now = Instant::now();
         self.0.retain(|_, entry| now - entry.asked_at <= MAX_AGE);
     }
-}
-
-/// True if the API works, and only had no room for the call.
-pub(super) fn is_throttled(failure: &Failure) -> bool {
-    failure.code.as_deref().is_some_and(|code| code.starts_with("Throttl"))
 }

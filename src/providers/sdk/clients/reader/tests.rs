@@ -37,10 +37,9 @@ struct Rig {
 }
 
 impl Rig {
-    /// With so many members, the share of probes has one call for the whole test.
     fn new(rate: u32) -> Self {
         let limits = Limits { rds: Some(rate), ..Limits::default() };
-        let budget = Arc::new(Budget::new(&LimitedApi::aws("rds", "us-east-1"), &limits, 100_000));
+        let budget = Arc::new(Budget::new(&LimitedApi::aws("rds", "us-east-1"), &limits, 1).with_small_probe_share());
         Self {
             reader: Arc::new(Reader::new("list", Batching::IfAllowed { from: 2 }, budget)),
             double: Double::default(),
