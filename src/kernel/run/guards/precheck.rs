@@ -114,8 +114,19 @@ pub(crate) fn drive_precheck(cx: &mut RunContext<'_>, now: Now, driver: &mut Dri
         driver.precheck = Precheck::Open;
         return false;
     }
-    if cx.monitor.tilt_until().is_some() {
-        return fail_precheck(cx, now, driver, PrecheckFailure::Tilt);
+    if let Some(until) = cx.monitor.tilt_until() {
+        let is_recent = now.wall.since(run.started) < MAX_OWN_DELAY;
+        let when = match &driver.precheck {
+            Precheck::Passed { when, .. } | Precheck::Running(PrecheckAttempt { when, .. }) if is_recent => {
+                when.clone()
+            }
+            _ => return fail_precheck(cx, now, driver, PrecheckFailure::Tilt),
+        };
+        // Only the attempts after the tilt count.
+        let (requested, deadline) = (when.down_probes(), until + TIMEOUT_MARGIN);
+        driver.precheck =
+            Precheck::Running(PrecheckAttempt { when, since: until, deadline, requested, results: BTreeMap::new() });
+        return false;
     }
     if let Precheck::Passed { anchored_since: Some(since), is_stale, .. } = &mut driver.precheck {
         // If this daemon was isolated since the precheck, it could have missed a recovery.

@@ -117,10 +117,27 @@ fn precheck_fails_while_anchors_are_down() {
 }
 
 #[test]
-fn stall_during_precheck_aborts_run() {
+fn precheck_waits_for_the_end_of_a_tilt() {
+    for (has_recovered, result) in [(false, RunResult::Done), (true, RunResult::Aborted)] {
+        let mut harness = start_precheck(settings());
+        harness.send_event(EngineEvent::Stalled { by: Duration::from_secs(30) });
+        harness.run_for(8);
+        assert_eq!((harness.result(), harness.changes().as_str()), (None, ""));
+        if has_recovered {
+            harness.end_outage();
+        }
+        harness.run_for(8);
+        assert_eq!((harness.result(), harness.runs().len()), (Some(result), 1));
+    }
+}
+
+#[test]
+fn stalls_without_end_abort_the_precheck() {
     let mut harness = start_precheck(settings());
-    harness.send_event(EngineEvent::Stalled { by: Duration::from_secs(30) });
-    harness.run_for(5);
+    for _ in 0..14 {
+        harness.send_event(EngineEvent::Stalled { by: Duration::from_secs(1) });
+        harness.run_for(5);
+    }
     assert_eq!((harness.result(), harness.changes().as_str()), (Some(RunResult::Aborted), ""));
 }
 
