@@ -31,6 +31,8 @@ struct Return {
     /// The pages about two primaries that wait for the fence.
     held: BTreeMap<ServiceName, (Notice, MonoTime)>,
     needs_command: bool,
+    /// True if a page about two primaries has told of the return, because a fence took long.
+    has_paged_primaries: bool,
     /// The alert of the page, once it is sent.
     alert: Option<AlertKey>,
 }
@@ -62,7 +64,7 @@ impl Returns {
         let thread = thread_of(inputs, service);
         if thread > own.thread {
             // The return after a later outage pages again.
-            (own.thread, own.alert) = (thread, None);
+            (own.thread, own.alert, own.has_paged_primaries) = (thread, None, false);
         }
         own.unreported.insert(service.clone());
         own.period = Some((own.period.map_or(now, |(first, _)| first), now));
@@ -110,6 +112,7 @@ impl Returns {
         for (region, own) in &mut self.0 {
             for (service, (page, _)) in own.held.extract_if(.., |_, (_, until)| *until <= inputs.now.mono) {
                 own.unreported.remove(&service);
+                own.has_paged_primaries = true;
                 due.push(page);
             }
             due.extend(own.take_summary(inputs, region));
@@ -119,7 +122,8 @@ impl Returns {
 
     /// True if a page about the return of this region is sent or about to be.
     pub(super) fn has_page(&self, region: &RegionName) -> bool {
-        self.is_collecting(region) || self.0.get(region).is_some_and(|own| own.alert.is_some())
+        self.is_collecting(region)
+            || self.0.get(region).is_some_and(|own| own.alert.is_some() || own.has_paged_primaries)
     }
 
     /// True while the return of this region has yet to be reported.
@@ -153,7 +157,7 @@ impl Return {
         let fenced: Vec<&str> = fenced.iter().map(ServiceName::as_str).collect();
         let subject = RegionFact::Returned { fenced: &fenced, needs_command: self.needs_command }.of(Some(region));
         let notice = summary(inputs, NoticeKind::Protection, self.thread.as_ref(), subject.into_line());
-        if self.alert.is_some() {
+        if self.alert.is_some() || (self.has_paged_primaries && !self.needs_command) {
             return Some(notice);
         }
         self.alert = Some(key.clone());
