@@ -7,8 +7,10 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::packed::Packed;
 use kernel::model::{PlanName, PlanReadiness};
 use providers::sdk::host::private_file::replace;
 
@@ -47,16 +49,7 @@ impl Baseline {
     /// # Errors
     /// Returns [`BaselineError`] if the file cannot be read or parsed.
     pub fn read(path: &Path) -> Result<Self, BaselineError> {
-        let to_error = |reason: String| BaselineError { path: path.display().to_string(), reason };
-        let mut text = String::new();
-        match File::open(path) {
-            Ok(file) => {
-                file.take(MAX_FILE_BYTES).read_to_string(&mut text).map_err(|reason| to_error(reason.to_string()))?
-            }
-            Err(reason) if reason.kind() == std::io::ErrorKind::NotFound => return Ok(Self::default()),
-            Err(reason) => return Err(to_error(reason.to_string())),
-        };
-        serde_json::from_str(&text).map_err(|reason| to_error(reason.to_string()))
+        read_json(path)
     }
 
     /// Writes the file atomically.
@@ -64,9 +57,44 @@ impl Baseline {
     /// # Errors
     /// Returns [`BaselineError`] on failure, in which case the old file remains.
     pub fn write(&self, path: &Path) -> Result<(), BaselineError> {
-        let result = serde_json::to_vec(self).map_err(Into::into).and_then(|text| replace(path, &text));
-        result.map_err(|reason| BaselineError { path: path.display().to_string(), reason: reason.to_string() })
+        write_json(self, path)
     }
+}
+
+/// The daemon's form of a [`Baseline`], in the same file.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct PackedBaseline {
+    pub(crate) good: BTreeMap<PlanName, Packed>,
+    pub(crate) told: Vec<PlanName>,
+}
+
+impl PackedBaseline {
+    pub(crate) fn read(path: &Path) -> Result<Self, BaselineError> {
+        read_json(path)
+    }
+
+    pub(crate) fn write(&self, path: &Path) -> Result<(), BaselineError> {
+        write_json(self, path)
+    }
+}
+
+fn read_json<T: DeserializeOwned + Default>(path: &Path) -> Result<T, BaselineError> {
+    let to_error = |reason: String| BaselineError { path: path.display().to_string(), reason };
+    let mut text = String::new();
+    match File::open(path) {
+        Ok(file) => {
+            file.take(MAX_FILE_BYTES).read_to_string(&mut text).map_err(|reason| to_error(reason.to_string()))?
+        }
+        Err(reason) if reason.kind() == std::io::ErrorKind::NotFound => return Ok(T::default()),
+        Err(reason) => return Err(to_error(reason.to_string())),
+    };
+    serde_json::from_str(&text).map_err(|reason| to_error(reason.to_string()))
+}
+
+fn write_json(baseline: &impl Serialize, path: &Path) -> Result<(), BaselineError> {
+    let result = serde_json::to_vec(baseline).map_err(Into::into).and_then(|text| replace(path, &text));
+    result.map_err(|reason| BaselineError { path: path.display().to_string(), reason: reason.to_string() })
 }
 
 #[cfg(test)]

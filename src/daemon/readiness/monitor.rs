@@ -14,7 +14,9 @@ use super::receivers::{ALERT_PREFIX, monitor_receivers, not_ready};
 use super::renewals::{Renewals, is_disturbed};
 use super::results::Results;
 use crate::daemon::clock::Clock;
-use crate::readiness::{Baseline, Evaluator, PeerCertificates, PlannedRun, ReadinessConfig, Standbys, StatusSummary};
+use crate::readiness::{
+    Evaluator, Packed, PackedBaseline, PeerCertificates, PlannedRun, ReadinessConfig, Standbys, StatusSummary,
+};
 use crate::store::etcd::Ability;
 use crate::store::is_disk_full;
 use kernel::Engine;
@@ -39,6 +41,8 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_WAIT_FOR_RUNS: Duration = Duration::from_secs(120);
 /// One more plan is checked at a time for this many plans, so that the results of a large fleet stay fresh.
 const PLANS_PER_WORKER: usize = 64;
+/// A check of a far database mostly waits for its logins.
+const MIN_WORKERS: usize = 4;
 const MAX_WORKERS: usize = 32;
 /// Maximum wait for a fresh status. The event loop publishes more often than this.
 const STATUS_WAIT: Duration = Duration::from_secs(2);
@@ -92,7 +96,7 @@ impl ReadinessMonitor {
             config_updates,
             status,
             standbys: Standbys::default(),
-            baseline: Baseline::default(),
+            baseline: PackedBaseline::default(),
             baseline_path,
             notices: notice_tx,
             clock: Clock::new(),
@@ -151,9 +155,12 @@ impl ReadinessMonitor {
 
     /// Returns the latest results.
     pub(crate) fn view(&self) -> ReadinessView {
-        let results = self.results();
-        let plans = results.plans.values().map(|checked| checked.readiness.clone()).collect();
-        ReadinessView { rounds: results.rounds, evaluating: results.is_round_active, plans }
+        let (rounds, evaluating, packed) = {
+            let results = self.results();
+            let packed: Vec<Packed> = results.plans.values().map(|checked| checked.readiness.clone()).collect();
+            (results.rounds, results.is_round_active, packed)
+        };
+        ReadinessView { rounds, evaluating, plans: packed.iter().filter_map(Packed::unpack).collect() }
     }
 
     /// Returns the services that this member could not fail over, or `None` before it has checked its plans.
@@ -227,7 +234,7 @@ struct ReadinessTask {
     config_updates: watch::Receiver<Arc<ReadinessConfig>>,
     status: watch::Receiver<Arc<StatusView>>,
     standbys: Standbys,
-    baseline: Baseline,
+    baseline: PackedBaseline,
     baseline_path: PathBuf,
     notices: mpsc::Sender<Notice>,
     clock: Clock,
@@ -245,7 +252,7 @@ struct ReadinessTask {
 impl ReadinessTask {
     async fn run(mut self) {
         let path = self.baseline_path.clone();
-        match tokio::task::spawn_blocking(move || Baseline::read(&path)).await {
+        match tokio::task::spawn_blocking(move || PackedBaseline::read(&path)).await {
             Ok(Ok(baseline)) => self.baseline = baseline,
             Ok(Err(error)) => tracing::warn!("{error}; what drifted before this start is not known"),
             Err(_) => {}
@@ -350,7 +357,7 @@ impl ReadinessTask {
 
     /// Checks the next few renewals, and as many plans of the round.
     async fn check_next(&mut self, config: &ReadinessConfig) {
-        let workers = config.plans.len().div_ceil(PLANS_PER_WORKER).clamp(1, MAX_WORKERS);
+        let workers = config.plans.len().div_ceil(PLANS_PER_WORKER).clamp(MIN_WORKERS, MAX_WORKERS);
         let mut names: BTreeMap<PlanName, Instant> = std::iter::from_fn(|| self.renewals.pop()).take(workers).collect();
         if !self.yields_to_runs() {
             for name in std::iter::from_fn(|| self.round.pop_front()).take(workers) {
@@ -362,9 +369,10 @@ impl ReadinessTask {
         names.retain(|name, _| !is_disturbed(config, &status, name));
         let plans: Vec<_> = names.keys().filter_map(|name| config.plan(name)).collect();
         let (evaluator, summary) = (&self.monitor.0.evaluator, StatusSummary::new(config, &status));
+        let last_good: Vec<_> = plans.iter().map(|plan| self.baseline.good.get(&plan.name)?.unpack()).collect();
         let mut checks = Vec::new();
-        for plan in &plans {
-            let (lags, last_good) = (self.standbys.lags(), self.baseline.good.get(&plan.name));
+        for (plan, last_good) in plans.iter().zip(&last_good) {
+            let (lags, last_good) = (self.standbys.lags(), last_good.as_ref());
             let check = evaluator.evaluate_summarized(config, plan, at, (Some(&*status), &summary), lags, last_good);
             checks.push(in_background(names[&plan.name], check));
         }
@@ -401,9 +409,8 @@ impl ReadinessTask {
         let service_of = |plan: &PlanName| titles.generated(plan).map(|generated| generated.service.to_owned());
         let mut told_services: BTreeSet<String> = notified.iter().filter_map(service_of).collect();
         for name in std::mem::take(&mut self.unreported) {
-            let Some(plan) = self.monitor.results().plans.get(&name).map(|checked| checked.readiness.clone()) else {
-                continue;
-            };
+            let packed = self.monitor.results().plans.get(&name).map(|checked| checked.readiness.clone());
+            let Some((plan, packed)) = packed.as_ref().and_then(Packed::unpack).zip(packed) else { continue };
             let was_notified = notified.remove(&name);
             let (transition, is_notified) = match readiness_change(was_notified, &plan.verdict) {
                 // It is reported after the window, if it is still not ready.
@@ -427,7 +434,13 @@ impl ReadinessTask {
                 tracing::info!(plan = %plan.plan, "drift: {step_prefix}{}: {}: {previous} is now {current}", drift.subject, drift.fact);
             }
             if plan.verdict == Readiness::Ready {
-                self.baseline.good.insert(plan.plan.clone(), PlanReadiness { drift: Vec::new(), ..plan });
+                let name = plan.plan.clone();
+                let good = if plan.drift.is_empty() {
+                    packed
+                } else {
+                    Packed::new(&PlanReadiness { drift: Vec::new(), ..plan })
+                };
+                self.baseline.good.insert(name, good);
             }
         }
         self.baseline.told = notified.into_iter().collect();

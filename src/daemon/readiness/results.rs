@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::readiness::ReadinessConfig;
+use crate::readiness::{Packed, ReadinessConfig};
 use kernel::model::{Aspect, Finding, Plan, PlanName, PlanReadiness, Readiness, WallTime};
 use kernel::report::readiness::{combine, has_unchecked_move};
 use kernel::report::view::{PlanReadinessView, ScenarioView, StandbyState, StatusView};
@@ -25,7 +25,9 @@ pub(super) struct Results {
 }
 
 pub(super) struct CheckedPlan {
-    pub(super) readiness: PlanReadiness,
+    pub(super) readiness: Packed,
+    /// The permission that it lacks.
+    denial: Option<String>,
     pub(super) summary: PlanReadinessView,
     /// The verdict without the findings that do not concern the service itself.
     deciding: Readiness,
@@ -46,7 +48,9 @@ impl Results {
             Readiness::NotReady { .. } => earlier_failure.or(Some(summary.at)),
             Readiness::Unknown { .. } => earlier_failure,
         };
-        self.plans.insert(plan.name.clone(), CheckedPlan { readiness, summary, deciding, failing_since });
+        let denial = if readiness.verdict == Readiness::Ready { None } else { denial(&readiness) };
+        let readiness = Packed::new(&readiness);
+        self.plans.insert(plan.name.clone(), CheckedPlan { readiness, denial, summary, deciding, failing_since });
     }
 
     /// Returns the failing plans that are due for another check. Most causes pass quickly, and until the next round their
@@ -64,7 +68,7 @@ impl Results {
 
     /// Returns the permission that this process lacks for the plan.
     pub(super) fn denial(&self, plan: &PlanName) -> Option<String> {
-        denial(&self.plans.get(plan).filter(|checked| checked.summary.verdict != Readiness::Ready)?.readiness)
+        self.plans.get(plan)?.denial.clone()
     }
 
     /// Adds the results to a status, with their effect on protection.
@@ -134,13 +138,10 @@ impl Results {
 
     /// Returns the reason that the lost region could not become a standby after this failover.
     fn obstacle_on_way_back(&self, config: &ReadinessConfig, failover: &PlanName) -> Option<String> {
-        let reprotect = &self.plans.get(config.ways_back.get(failover)?)?.readiness;
-        if reprotect.verdict == Readiness::Ready {
-            return None;
-        }
-        let reason = denial(reprotect)?;
-        let plan = (PlanNames::from_iter([]).generated(&reprotect.plan))
-            .map_or_else(|| reprotect.plan.to_string(), |generated| generated.procedure.to_string());
+        let reprotect = config.ways_back.get(failover)?;
+        let reason = self.denial(reprotect)?;
+        let plan = (PlanNames::from_iter([]).generated(reprotect))
+            .map_or_else(|| reprotect.to_string(), |generated| generated.procedure.to_string());
         Some(format!("there would be no way back: {plan}: {reason}"))
     }
 }
