@@ -5,14 +5,20 @@
 //! itself, since reloads close connections too; it only brings the next attempt forward, on a fresh connection.
 //! Connections that need a driver task use [`crate::sdk::prober::connection_cache`].
 
+use std::os::fd::AsRawFd;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 
+use rustix::process::{Resource, getrlimit};
 use tokio::io::ReadBuf;
 use tokio::net::TcpStream;
 
 use crate::sdk::prober::recheck::RecheckTrigger;
+
+/// Idle streams get only the lower half of the file descriptors, which Linux hands out from the lowest. Attempts, runs
+/// and the journal need the others. The daemon raises its limit before the first attempt.
+static DESCRIPTOR_LIMIT: LazyLock<u64> = LazyLock::new(|| getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / 2);
 
 /// A stream that is backed by a TCP socket.
 pub(crate) trait SocketBacked {
@@ -61,6 +67,11 @@ impl<S: SocketBacked> IdleSlot<S> {
 
     /// Stores a stream after a successful attempt.
     pub(crate) fn put(&self, stream: S) {
+        if u64::from(stream.socket().as_raw_fd().unsigned_abs()) >= *DESCRIPTOR_LIMIT {
+            // A reset leaves no port in TIME_WAIT.
+            let _best_effort = stream.socket().set_zero_linger();
+            return;
+        }
         // Arm first, since the connection may close during the check.
         self.watcher.armed.store(true, Ordering::SeqCst);
         let waker = Waker::from(Arc::clone(&self.watcher));
