@@ -22,6 +22,7 @@ use crate::report::view::StandbyState;
 use crate::run::context::RunContext;
 use crate::run::start::{NewRun, bind_plan, start_plan};
 use crate::wording::ServiceFact;
+use crate::wording::conflicts::UnsafeSource;
 use crate::wording::placement::SwitchoverObstacle;
 
 /// A request that has not started within this time is cancelled, because nobody expects it any more.
@@ -75,7 +76,12 @@ fn check_roles<'a>(
         {
             check_source_database(inputs, now, direction)?
         }
-        _ => check_source(inputs, now, direction)?,
+        _ => match check_source(inputs, now, direction) {
+            // The run reads both servers again before its fence.
+            Err(UnsafeSource::NotWritable(_)) if Observed::new(inputs, now, direction).is_source_about_to_confirm() => {
+            }
+            checked => checked?,
+        },
     }
     if Observed::new(inputs, now, direction).names().is_routing_unavailable() {
         return Err(SwitchoverObstacle::RoutingUnavailable);

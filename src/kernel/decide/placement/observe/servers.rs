@@ -128,6 +128,11 @@ impl<'a> Observed<'a> {
         self.sources().chain(self.targets()).any(is_due)
     }
 
+    /// True if the active region took writes when it was last probed, and its first result since the last run is on its way.
+    pub(crate) fn is_source_about_to_confirm(self) -> bool {
+        self.awaits_results() && Self { since: None, ..self }.source() == Database::Writable
+    }
+
     /// Returns whether traffic has been seen to go to a region since the service last moved.
     pub(crate) fn traffic(self, region: &RegionName) -> Traffic {
         self.names().traffic(region)
