@@ -11,7 +11,7 @@ use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Harm, Sabotage, is_broken, is_caused};
 use crate::model::{
     Condition, EffectKind, ExpectedState, Gate, Health, Hold, MonoTime, ProbeName, ReplicationEvidence,
-    ReplicationPair, Role, RunKind, StopReason, Subject, Truth, WallTime,
+    ReplicationPair, Role, RunKind, StepName, StopReason, Subject, Truth, WallTime,
 };
 use crate::plan::ancestors;
 use crate::plan::moves::is_same_move;
@@ -20,6 +20,8 @@ use crate::wording::hazards::{ExcessLoss, Hazard, Source};
 
 /// Maximum time that a planned move waits for a lagging target before it stops.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
+/// The time after a fence in which the proof of the last write needs no confirmation by the probes.
+const LAST_WRITE_TTL: Duration = Duration::from_secs(3);
 
 /// A replication pair in the direction of the run.
 #[derive(Clone, Copy)]
@@ -234,6 +236,7 @@ impl RunGuards<'_> {
         let mut grace = self.grace();
         match self.catch_up(sides, context) {
             Some(CatchUp::Done) => return None,
+            Some(CatchUp::Behind { .. }) if self.has_proved_last_write() => return None,
             // The source still has the writes that the target lacks, so a planned move loses none without approval.
             Some(CatchUp::Behind { waited }) if self.run.kind == RunKind::Graceful || self.run.is_failback() => {
                 let is_accepted =
@@ -273,6 +276,27 @@ impl RunGuards<'_> {
             self.run.steps_with(EffectKind::Fence).any(|fence| before.contains(&steps[fence].name))
         };
         self.run.steps_with(EffectKind::Verify).any(|step| self.run.is_done(step) && follows_fence(step))
+    }
+
+    /// True before the promotion of a declared switchover, if its own steps have just proved the fence and then the last
+    /// write. Writes are paused, and a probe would need a new login to read the same again.
+    pub(super) fn has_proved_last_write(&self) -> bool {
+        let Self { run, now, .. } = *self;
+        if self.gate != Gate::BeforePromotion || !run.is_switchover() || self.scenario.declared_direction().is_none() {
+            return false;
+        }
+        let end_of = |step: StepIndex| if run.is_done(step) { run.steps[step].changed } else { None };
+        let Some(fenced_at) = run.steps_with(EffectKind::Fence).map(end_of).min().flatten() else { return false };
+        let is_proof = |name: &StepName| {
+            let step = run.steps_with(EffectKind::Verify).find(|step| run.plan.steps[*step].name == *name);
+            step.and_then(end_of).is_some_and(|at| at >= fenced_at && now.wall.since(fenced_at) < LAST_WRITE_TTL)
+        };
+        let is_refuted = |sides: DirectedPair<'_>| {
+            let takes_writes =
+                |source: &Detector| source.facts_at > Some(now.mono_of(fenced_at)) && !source.is_fenced();
+            sides.has_regressed() || sides.source.is_some_and(takes_writes)
+        };
+        run.plan.steps[self.step].after.iter().all(is_proof) && !self.directed_pairs().any(is_refuted)
     }
 
     /// Checks whether the target has everything that a live source had when the step reached its gate.

@@ -41,6 +41,7 @@ impl GateWait {
         // The precheck, or the command's own guards, have just observed the state before the first change.
         let is_stale = |probe: &ProbeName| match guards.detector(probe) {
             _ if guards.gate == Gate::AfterPromotion && guards.run.steps[guards.step].attempts == 0 => true,
+            _ if guards.has_proved_last_write() => false,
             Some(detector) => {
                 // The traffic is the last thing to take from a region that may have served all along.
                 let may_be_back = guards.gate == Gate::BeforeTraffic && detector.is_out_of_reach();
