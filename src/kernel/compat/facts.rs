@@ -272,6 +272,8 @@ impl From<Facts> for ProbeFacts {
             last_message: view.last_message,
             missing: view.missing,
             to_replay: view.to_replay,
+            replay_time: None,
+            ttl: None,
             synchronous: view.synchronous,
             waits_for: view.waits_for,
             follower: view.follower,

@@ -19,7 +19,7 @@ use crate::model::{
 use crate::notify::notifier::carry_over;
 use crate::plan::correlation::{RelatedScenarios, related_scenarios};
 use crate::plan::service_index::ServiceIndex;
-use crate::plan::{Parts, RecordTtl, Units, cache_time};
+use crate::plan::{Parts, RecordTtl, Units, cache_time, longest_ttl};
 
 /// The decision state that is not in the journal.
 #[derive(Debug)]
@@ -38,6 +38,8 @@ pub(crate) struct Decider {
     pub(crate) record_ttl: RecordTtl,
     /// The results of [`Decider::cache_time`]. Each status needs them, and a TTL is read by parsing its action.
     cache_times: RefCell<HashMap<PlanName, Duration>>,
+    /// The same for [`Decider::declared_ttl`], which each evaluation of a waiting resize needs.
+    declared_ttls: RefCell<HashMap<PlanName, Duration>>,
     /// The open incidents found by `find_orphans`.
     pub(super) orphans: Vec<IncidentId>,
     /// The scenarios that require more approvals than they configure, because another scenario that changes the same
@@ -71,6 +73,7 @@ impl Decider {
             severity_ranks: rank_severities(&settings),
             record_ttl: crate::compat::predictions::released_ttl,
             cache_times: RefCell::default(),
+            declared_ttls: RefCell::default(),
             orphans: Vec::new(),
             raised_approvals: HashMap::new(),
             pending_commands: Vec::new(),
@@ -93,6 +96,7 @@ impl Decider {
     pub(crate) fn reconfigure(&mut self, settings: Arc<Settings>, ledger: &Ledger) {
         self.plan_hashes = hash_plans(&settings, Some(&self.settings), &self.plan_hashes);
         self.cache_times.take();
+        self.declared_ttls.take();
         self.related = related_scenarios(&settings);
         self.scenario_indexes = index_scenarios(&settings);
         self.services = ServiceIndex::new(&settings);
@@ -151,12 +155,19 @@ impl Decider {
     pub(crate) fn set_record_ttl(&mut self, record_ttl: RecordTtl) {
         self.record_ttl = record_ttl;
         self.cache_times.take();
+        self.declared_ttls.take();
     }
 
     /// Returns the [`cache_time`] of the configured plan with this name.
     pub(crate) fn cache_time(&self, name: &PlanName) -> Duration {
         let compute = || self.settings.plan(name).map(|plan| cache_time(plan, self.record_ttl)).unwrap_or_default();
         *self.cache_times.borrow_mut().entry(name.clone()).or_insert_with(compute)
+    }
+
+    /// Returns the [`longest_ttl`] of the configured plan with this name.
+    pub(crate) fn declared_ttl(&self, name: &PlanName) -> Duration {
+        let compute = || self.settings.plan(name).map(|plan| longest_ttl(plan, self.record_ttl)).unwrap_or_default();
+        *self.declared_ttls.borrow_mut().entry(name.clone()).or_insert_with(compute)
     }
 
     pub(crate) fn parts(&self) -> &Parts {

@@ -1,6 +1,7 @@
 //! The objectives and predictions recorded with incidents and decisions, so that both can be assessed afterwards.
 
 use crate::decide::context::Inputs;
+use crate::decide::delays::Delays;
 use crate::decide::policy::plan_duration;
 use crate::model::{HumanDuration, IncidentId, Now, Objectives, Outlook, ScenarioSettings};
 
@@ -30,5 +31,5 @@ pub(crate) fn predict_outlook(
     let budget = plan.map(|plan| plan_duration(inputs.ledger, plan)).unwrap_or_default();
     let outage = inputs.times.since_outage(incident, now.mono).unwrap_or_default();
     let loss = inputs.monitor.predicted_loss(scenario, now.mono).ok().flatten().map(|(loss, _)| loss);
-    Outlook { total: HumanDuration(outage + budget), loss }
+    Outlook { total: HumanDuration(outage + budget + Delays::of(inputs, scenario).observed()), loss }
 }

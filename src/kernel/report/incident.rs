@@ -292,8 +292,11 @@ fn objective_results(
     let target = objectives.map(|objectives| objectives.rto).or_else(|| runs.last().map(|run| run.rto));
     let have_runs_ended = runs.iter().all(|run| run.ended.is_some());
     let ended_at = if have_runs_ended { recovered.or(incident.closed) } else { recovered };
-    let actual = ended_at.map(|at| HumanDuration(at.since(incident.outage_start)));
+    let recoveries = runs.iter().filter(|run| recovered.is_some() && run.recovered_at() == recovered);
+    let cached_until = recoveries.filter_map(|run| run.cached_until()).max();
+    let actual = ended_at.max(cached_until).map(|at| HumanDuration(at.since(incident.outage_start)));
     let note = match (recovered, ended_at) {
+        _ if cached_until > ended_at => "from the first failed check until the TTL of the old record had passed",
         (Some(_), _) => "from the first failed check to the end of the recovery",
         (None, Some(_)) => "from the first failed check until the condition was no longer met; no run recovered it",
         (None, None) => "not over",

@@ -63,6 +63,16 @@ struct DnsRecord {
 }
 
 impl DnsRecord {
+    /// Returns the seconds for which clients may keep its content. Behind the proxy they never see it.
+    /// <https://developers.cloudflare.com/dns/manage-dns-records/reference/ttl/>
+    fn cached_for(&self) -> Option<u64> {
+        match self.ttl {
+            _ if self.proxied => None,
+            AUTOMATIC_TTL => Some(300),
+            seconds => Some(seconds),
+        }
+    }
+
     /// Compares all fields except the tags and the ID, which a change of type replaces.
     fn has_same_fields(&self, other: &Self) -> bool {
         *self == Self { id: self.id.clone(), tags: self.tags.clone(), ..other.clone() }
@@ -328,9 +338,10 @@ impl ReadTraffic for SetRecord {
     async fn read_traffic(&self, deadline: Instant) -> Result<Traffic, Failure> {
         let records = self.fetch_records(deadline).await?;
         let epoch = records.iter().filter_map(DnsRecord::epoch).max().unwrap_or(0);
+        let ttl = records.iter().filter_map(DnsRecord::cached_for).max().map(Duration::from_secs);
         let targets: Vec<String> = records.into_iter().map(|record| record.content).collect();
         let is_routed = points_to(&targets, std::slice::from_ref(&self.content), deadline).await?;
-        Ok(Traffic { is_routed, epoch: Some(epoch), targets })
+        Ok(Traffic { is_routed, epoch: Some(epoch), targets, ttl })
     }
 }
 
@@ -349,7 +360,7 @@ impl TryAction for SetRecord {
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let current = self.fetch_unless_fenced(context, call_deadline(context, READ_TIMEOUT)).await?;
         let evidence = self.describe(current.as_ref());
-        let before = json!({ "record": current });
+        let before = json!({ "record": current, "ttl": current.as_ref().and_then(DnsRecord::cached_for) });
         Ok(match &current {
             Some(existing) if self.is_desired(existing) => {
                 // The epoch marker prevents a run of an older epoch from moving the record.

@@ -19,7 +19,7 @@ use crate::sdk::action::router::Rewrite;
 use crate::sdk::failure::{Failure, FailureKind, WriteFailure};
 use crate::sdk::net::dns;
 use crate::sdk::probe::traffic::{ReadTraffic, Traffic, points_to};
-use crate::sdk::readiness::{check_targets, finding_from_failure};
+use crate::sdk::readiness::{check_targets, finding_from_failure, with_ttl_advice};
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, Permit, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
 
@@ -399,13 +399,14 @@ impl ReadTraffic for Update {
         }
         let targets: Vec<String> = records.iter().map(|record| dns::normalize_rdata(&record.data)).collect();
         let is_routed = points_to(&targets, &self.desired.values, deadline).await?;
-        let Some(name) = &self.sentinel else { return Ok(Traffic { is_routed, epoch: None, targets }) };
+        let ttl = records.iter().map(|record| Duration::from_secs(record.ttl.into())).max();
+        let Some(name) = &self.sentinel else { return Ok(Traffic { is_routed, epoch: None, targets, ttl }) };
         let epoch = match self.fetch_records(server, name, RecordType::TXT, deadline).await.as_deref() {
             Ok([]) => Some(0),
             Ok(texts) => texts.iter().filter_map(|text| sentinel::parse_epoch(&dns::normalize_rdata(&text.data))).max(),
             Err(_) => None,
         };
-        Ok(Traffic { is_routed, epoch, targets })
+        Ok(Traffic { is_routed, epoch, targets, ttl })
     }
 }
 
@@ -427,9 +428,10 @@ impl TryAction for Update {
             Ok(ZoneState { route: None, .. }) => {
                 Finding::not_ready(record, Aspect::Exists, format!("there is no such record in the zone {}", self.zone))
             }
-            Ok(ZoneState { route: Some(record_set), .. }) => Finding::ready(record, Aspect::Exists)
-                .with("leads to", record_set.values.join(", "))
-                .with("TTL", record_set.ttl),
+            Ok(ZoneState { route: Some(record_set), .. }) => {
+                let finding = Finding::ready(record, Aspect::Exists).with("leads to", record_set.values.join(", "));
+                with_ttl_advice(finding.with("TTL", record_set.ttl), Some(Duration::from_secs(record_set.ttl.into())))
+            }
             Err(failure) => finding_from_failure(&record, failure),
         };
         let key = match self.params.key.read() {

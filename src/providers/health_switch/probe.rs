@@ -37,13 +37,13 @@ impl ReadTraffic for SwitchReader {
         match run_blocking(deadline, move || read(&directory, &name)).await? {
             Ok(Some(setting)) => {
                 self.was_set.store(true, Ordering::Relaxed);
-                Ok(Traffic { is_routed: setting.on, epoch: Some(setting.epoch), targets: Vec::new() })
+                Ok(Traffic { is_routed: setting.on, epoch: Some(setting.epoch), targets: Vec::new(), ttl: None })
             }
             // The daemon goes on serving the last setting, and not the initial one.
             Ok(None) if self.was_set.load(Ordering::Relaxed) => {
                 Err(Failure::refused(format!("the file of the health switch {} is gone", self.name)))
             }
-            Ok(None) => Ok(Traffic { is_routed: self.is_initially_on, epoch: Some(0), targets: Vec::new() }),
+            Ok(None) => Ok(Traffic { is_routed: self.is_initially_on, epoch: Some(0), targets: Vec::new(), ttl: None }),
             Err(error) => Err(Failure::refused(error.to_string())),
         }
     }

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
+use crate::decide::delays::Delays;
 use crate::decide::policy::plan_duration;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
@@ -30,7 +31,8 @@ pub(crate) fn forecast(inputs: Inputs<'_>, now: Now, incidents: &[&Incident]) ->
         let starts_in = recovery.back.saturating_sub(failovers[index].plan);
         let mut back_in = recovery.back;
         if !failovers[index].plan.is_zero() {
-            back_in += recovery.scenario.plan.as_ref().map(|plan| inputs.decider.cache_time(plan)).unwrap_or_default();
+            let plan = recovery.scenario.plan.as_ref().and_then(|plan| inputs.settings.plan(plan));
+            back_in += plan.map(|plan| Delays::of(inputs, recovery.scenario).expected(plan)).unwrap_or_default();
         }
         (recovery.scenario.service.clone(), Forecast { wave: recovery.wave, starts_in, back_in })
     });

@@ -4,6 +4,7 @@ use crate::decide::approval::impact::impact;
 use crate::decide::context::Inputs;
 use crate::decide::deadline::answer_by;
 use crate::decide::decider::Decider;
+use crate::decide::delays::Delays;
 use crate::decide::guards::limits::restraint;
 use crate::decide::placement::observe::fault::{lossless_plan, unproven_benefit};
 use crate::decide::policy::plan_duration;
@@ -47,7 +48,7 @@ pub(crate) fn describe_stakes(
 }
 
 fn cost_of_acting(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> Stake<'static> {
-    let downtime = |plan: &Plan| plan_duration(inputs.ledger, plan) + inputs.decider.cache_time(&plan.name);
+    let downtime = |plan: &Plan| plan_duration(inputs.ledger, plan) + Delays::of(inputs, scenario).expected(plan);
     if let Some(plan) = inputs.decider.scenario_index(&scenario.name).and_then(|at| lossless_plan(inputs, now, at)) {
         return Stake::Switchover { takes: downtime(&plan) };
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::policy::plan_duration;
+use crate::decide::regions::stored::{Direction, last_move};
 use crate::decide::sizes::region::{RegionRole, RegionState};
 use crate::model::AdjustmentKind::{Disconnect, Grow, Promote, Rejoin, Release, Shrink, Start, Stop};
 use crate::model::{Adjustment, MonoTime, Now, PendingResize, ServiceName, Truth};
@@ -143,10 +144,14 @@ pub(crate) fn due_at(inputs: Inputs<'_>, now: Now, resize: &PendingResize, regio
         Grow | Start | Stop | Promote => return retry_at,
     };
     // This plan routes to the region, so it has the TTL of the region's record.
-    let plan = inputs.settings.scenarios[region.scenario].plan.as_ref().and_then(|plan| inputs.settings.plan(plan));
+    let plan = inputs.settings.scenarios[region.scenario].plan.as_ref();
+    let mut ttl = plan.map(|plan| inputs.decider.declared_ttl(plan));
+    if change == Shrink {
+        let direction = Direction::at(inputs.settings, region.scenario);
+        ttl = ttl.max(direction.and_then(|direction| last_move(inputs, direction)?.replaced_ttl()));
+    }
     // The cool-down is the time that the owner gives a move to settle.
-    let wait = plan.map(|plan| longest_ttl(plan, inputs.decider.record_ttl)).unwrap_or_default()
-        + margin.min(inputs.settings.cool_down.get());
+    let wait = ttl.unwrap_or_default() + margin.min(inputs.settings.cool_down.get());
     let waited = resize.routed_since.map(|since| now.wall.since(since)).unwrap_or_default();
     retry_at.max(now.mono + wait.saturating_sub(waited))
 }

@@ -1,6 +1,7 @@
 //! Builds the status views from the engine's state.
 
 pub(crate) mod alerts;
+mod budgets;
 pub(crate) mod events;
 pub(crate) mod incidents;
 pub(crate) mod placements;

@@ -1,9 +1,9 @@
 //! Builds the views of the services that have several regions, and of the roles of targets.
 
 use crate::decide::context::Inputs;
+use crate::decide::delays::Delays;
 use crate::decide::placement::observe::standby::standby_state;
-use crate::decide::regions::stored::open_incident;
-use crate::decide::regions::stored::{Direction, active_directions};
+use crate::decide::regions::stored::{Direction, active_directions, open_incident};
 use crate::decide::regions::target::best_direction;
 use crate::journal::state::ledger::Ledger;
 use crate::model::{HumanDuration, Now, ServiceSettings, Step};
@@ -58,7 +58,7 @@ fn write_pause(inputs: Inputs<'_>, direction: Direction<'_>) -> Option<HumanDura
     let duration = |step: &Step| {
         inputs.ledger.measured_p95(&plan.name, &step.name, &step.work.kind()).unwrap_or(step.estimate.get())
     };
-    Some(HumanDuration(time_from_fence(plan, &duration)? + inputs.decider.cache_time(&plan.name)))
+    Some(HumanDuration(time_from_fence(plan, &duration)? + Delays::of(inputs, direction.scenario).cache_time(plan)))
 }
 
 /// Returns the roles of targets that another server has than the configuration says.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::budgets::ObservedBudgets;
 use crate::decide::context::Inputs;
 use crate::decide::guards::guard::{Guard, GuardContext};
 use crate::decide::guards::target::lacks_only_application;
@@ -70,6 +71,7 @@ pub(crate) fn service_protection(
     views: &[Evaluated],
     layout: &Layout,
     vantages: &[VantageView],
+    budgets: &ObservedBudgets,
 ) -> Vec<Protection> {
     let mut loss = RegionLoss::new(inputs, now, layout, vantages);
     let mut services: BTreeMap<&ServiceName, Vec<(&ScenarioSettings, &Evaluated)>> = BTreeMap::new();
@@ -93,10 +95,17 @@ pub(crate) fn service_protection(
             if let Some(Unprotected { reason, detail }) = loss.check_survivors(scenario, &evaluated.view) {
                 protection.mark_unprotected(reason, || detail);
             }
+            let too_slow = budgets.too_slow.get(&scenario.name);
+            let too_slow = too_slow.map(|detail| Unprotected { reason: Reason::PlanNotReady, detail: detail.clone() });
             match inputs.decider.scenario_index(&scenario.name).and_then(|index| Direction::at(inputs.settings, index))
             {
-                Some(direction) => targets.push(target_protection(inputs, now, direction, evaluated, &mut loss)),
-                None => weaken(inputs, now, &mut protection, scenario, evaluated),
+                Some(direction) => {
+                    targets.push(target_protection(inputs, now, direction, evaluated, &mut loss).or(too_slow))
+                }
+                None => {
+                    weaken(inputs, now, &mut protection, scenario, evaluated);
+                    protection.unprotected = protection.unprotected.or(too_slow);
+                }
             }
         }
         let best = targets.into_iter().min_by_key(|target| target.as_ref().map(|target| target.reason));

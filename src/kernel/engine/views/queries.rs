@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use super::budgets::observed_budgets;
 use crate::decide::approval::authorization::APPROVAL_TTL;
 use crate::decide::location::moved_services;
 use crate::decide::new_side::is_dormant;
@@ -98,7 +99,8 @@ impl Engine {
         let evaluated: Vec<_> = scenarios.map(|(index, _)| scenario_view(self.inputs(), now, index)).collect();
         let placements = placement_views(self.inputs(), now);
         let vantages = vantage_views(&self.monitor, now);
-        let mut protection = service_protection(self.inputs(), now, &evaluated, layout, &vantages);
+        let budgets = observed_budgets(self.inputs(), self.runs.budgets());
+        let mut protection = service_protection(self.inputs(), now, &evaluated, layout, &vantages, &budgets);
         let scenarios: Vec<ScenarioView> = evaluated.into_iter().map(|evaluated| evaluated.view).collect();
         mark_dependents(&mut protection, &scenarios);
         StatusView {
@@ -121,7 +123,7 @@ impl Engine {
             declared: declared_incidents(self.journal.ledger()),
             follow_ups: duties.clone(),
             duties,
-            budgets: self.runs.budgets().to_vec(),
+            budgets: budgets.all,
             services: service_levels(&self.settings, self.journal.ledger(), now),
             scorecard: crate::report::scorecard::grade_counts(self.journal.ledger()),
             readiness: Vec::new(),

@@ -118,7 +118,7 @@ pub struct Budget {
     pub max: HumanDuration,
     /// The steps on the critical path, using the 95th percentiles.
     pub critical: Vec<StepName>,
-    /// `before + p95 × safety`, which is compared with the RTO.
+    /// `before + p95 × safety`, which is compared with the RTO. A status adds the backlog and the TTL that were read.
     pub total: HumanDuration,
     /// True if `total` is within the RTO.
     pub fits: bool,

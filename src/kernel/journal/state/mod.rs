@@ -1,6 +1,7 @@
 //! The state that journal records replay to: the ledger, its incidents and runs, and their indexes.
 
 mod abort;
+mod cached_records;
 pub mod compacted;
 pub(crate) mod drill;
 pub(crate) mod error;

@@ -49,6 +49,9 @@ pub struct ProbeFacts {
     /// Replica only: the data received but not yet replayed, deliberately or not. A promotion must replay it first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to_replay: Option<Lag>,
+    /// Replica only: the time that this replay would take at its measured rate, if that is more than a few seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replay_time: Option<Duration>,
     /// Primary only: true if each commit waits for a standby (`sync_state` of `sync` or `quorum`, and
     /// `synchronous_commit` at least `on`); `waits_for` names the standby. `None` while commits would wait but no
     /// standby is connected: they hang, and nothing is acknowledged.
@@ -127,6 +130,9 @@ pub struct ProbeFacts {
     /// True for a `route` probe, whose role is that of a primary while its destination gets the traffic.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_route: bool,
+    /// For a `route` probe of a DNS record: the TTL that the record has now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl: Option<Duration>,
     /// Finite values for people to read, such as a plugin's performance data. No decision depends on them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub measurements: Vec<Measurement>,

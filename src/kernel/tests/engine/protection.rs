@@ -55,3 +55,23 @@ fn hanging_commits_page_once_and_move_nothing() {
     assert_eq!(observe(None, 15), (vec![Importance::Page, Importance::Info], false));
     assert!(harness.runs().is_empty());
 }
+
+#[test]
+fn backlog_counts_in_the_prediction_and_holds_no_failover() {
+    let mut harness = Harness::settled(settings());
+    let mut predict = |seconds| {
+        let (lag, replay_time) = (Some(Lag { time: Duration::ZERO, bytes: None }), Some(Duration::from_secs(seconds)));
+        let facts =
+            ProbeFacts { role: Some(Role::Replica), streaming: Some(true), lag, replay_time, ..ProbeFacts::default() };
+        harness.set_observation("standby", up_with(facts));
+        harness.run_for(3);
+        let status = harness.engine.status(harness.now);
+        (status.budgets[0].total.get(), status.protection[0].unprotected.clone().map(|gap| gap.detail))
+    };
+    let (plain, _) = predict(0);
+    assert_eq!(predict(10), (plain + Duration::from_secs(10), None));
+    assert!(predict(3600).1.unwrap().contains("standby needs 1 h to replay"));
+    harness.start_outage();
+    harness.run_for(30);
+    assert_eq!(harness.result(), Some(RunResult::Done));
+}

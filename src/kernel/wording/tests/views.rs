@@ -27,6 +27,8 @@ fn protection_gap_examples() -> String {
         NobodyCouldDecide { region, shortfall: &"too few vantages would be left for a quorum", silent: &["north-1"] },
         ApplicationFails { region: to },
         Unread { probe: &"shop-route53-west".into() },
+        LongReplay { standby: &"shop-db-west".into(), time: HumanDuration::secs(600), rto: HumanDuration::secs(120) },
+        LongTtl { record: &"shop-route53-east".into(), ttl: HumanDuration::secs(300), rto: HumanDuration::secs(120) },
         RouterFails,
         RolesChanging { from, to },
     ];

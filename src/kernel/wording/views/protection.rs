@@ -23,6 +23,8 @@ pub(crate) enum ProtectionGap<'a> {
     NobodyCouldDecide { region: &'a RegionName, shortfall: &'a dyn Worded, silent: &'a [&'a str] },
     ApplicationFails { region: &'a RegionName },
     Unread { probe: &'a ProbeName },
+    LongReplay { standby: &'a ProbeName, time: HumanDuration, rto: HumanDuration },
+    LongTtl { record: &'a ProbeName, ttl: HumanDuration, rto: HumanDuration },
     RouterFails,
     RolesChanging { from: &'a RegionName, to: &'a RegionName },
 }
@@ -67,6 +69,14 @@ impl fmt::Display for ProtectionGap<'_> {
             }
             Self::ApplicationFails { region } => write!(f, "its application in {region} fails its health check"),
             Self::Unread { probe } => write!(f, "it is being checked: {probe} has not been read yet"),
+            Self::LongReplay { standby, time, rto } => {
+                write!(f, "a failover would miss the RTO of {rto}: {standby} needs {time} to replay its backlog")
+            }
+            Self::LongTtl { record, ttl, rto } => write!(
+                f,
+                "a failover would miss the RTO of {rto}: the record that {record} reads has a TTL of {ttl}; lower it \
+                 in the zone"
+            ),
             Self::RouterFails => f.write_str("its traffic cannot be moved, because the provider does not answer"),
             Self::RolesChanging { from, to } => write!(f, "the roles of {from} and {to} are changing"),
         }

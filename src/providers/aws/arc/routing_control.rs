@@ -163,7 +163,7 @@ impl ReadTraffic for SetRoutingControls {
         let (states, _) = self.read(deadline).await?;
         let mut opened = self.params.states.iter().filter(|(_, state)| **state == ArcState::On);
         let is_routed = states == self.params.states || opened.any(|(arn, _)| states.get(arn) == Some(&ArcState::On));
-        Ok(Traffic { is_routed, epoch: None, targets: Vec::new() })
+        Ok(Traffic { is_routed, epoch: None, targets: Vec::new(), ttl: None })
     }
 }
 

@@ -90,7 +90,7 @@ impl ReadTraffic for SetDial {
         let is_open = self.fetch_dial(deadline).await? > 0.0;
         // A step that closes the dial sends the traffic elsewhere.
         let is_routed = if self.params.percent == 0 { !is_open } else { is_open };
-        Ok(Traffic { is_routed, epoch: None, targets: Vec::new() })
+        Ok(Traffic { is_routed, epoch: None, targets: Vec::new(), ttl: None })
     }
 }
 

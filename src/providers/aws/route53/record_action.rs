@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::api::HostedZone;
 use super::listing::Listing;
 use super::records::{
-    Sentinel, build_change, checked_value, is_in_domain, normalize_name, sentinel_value, swap_sentinel,
+    Sentinel, build_change, checked_value, is_in_domain, longest_ttl, normalize_name, sentinel_value, swap_sentinel,
 };
 use super::settings::RecordScope;
 use crate::aws;
@@ -21,6 +21,7 @@ use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::failure::WriteFailure;
 use crate::sdk::readiness::{
     ONLY_DAEMON_MOVES, SERVICE_RULE, acceptable_finding, check_targets, finding_from_failure, left_behind,
+    with_ttl_advice,
 };
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
@@ -325,11 +326,12 @@ impl TryAction for RecordAction {
     async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let record = format!("record {} {}", self.name, self.desired.label());
         let zone = self.fetch_state(call_deadline(&context.context, READ_TIMEOUT)).await;
-        let ZoneState { diff, .. } = zone.map_err(|failure| match failure.kind {
+        let ZoneState { diff, sets, .. } = zone.map_err(|failure| match failure.kind {
             FailureKind::Missing => Finding::not_ready(format!("zone {}", self.zone), Aspect::Exists, failure.reason),
             _ => finding_from_failure(&record, failure),
         })?;
         let finding = Finding::ready(&record, Aspect::Exists).with("zone", &self.zone).with("leads to", &diff.current);
+        let finding = with_ttl_advice(finding, longest_ttl(&sets));
         let mut findings = vec![match &diff.other_family {
             // The record to be moved must exist. A new name is most likely a typo.
             _ if diff.is_new => {

@@ -1,7 +1,7 @@
 //! The records of `route53.upsert_alias`: the one that routes traffic, and the TXT record that holds the epoch (the
 //! sentinel). This module does no I/O.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use aws_sdk_route53::error::BuildError;
 use aws_sdk_route53::types::{AliasTarget, Change, ChangeAction, ResourceRecord, ResourceRecordSet, RrType};
@@ -315,6 +315,12 @@ pub(crate) fn swap_sentinel(name: &str, old: Option<&Sentinel>, value: &str) -> 
 /// Fails if the SDK finds a required field missing, which cannot happen.
 pub(crate) fn build_change(action: ChangeAction, set: ResourceRecordSet) -> Result<Change, BuildError> {
     Change::builder().action(action).resource_record_set(set).build()
+}
+
+/// Returns the longest TTL of the records that lead to an address. An alias shows none.
+pub(super) fn longest_ttl(sets: &[ResourceRecordSet]) -> Option<Duration> {
+    let addresses = sets.iter().filter(|set| ["A", "AAAA", "CNAME"].contains(&set.r#type().as_str()));
+    addresses.filter_map(|set| set.ttl).max().map(|seconds| Duration::from_secs(seconds.unsigned_abs()))
 }
 
 #[cfg(test)]

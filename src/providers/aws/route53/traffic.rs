@@ -7,7 +7,7 @@ use aws_sdk_route53::types::{ResourceRecordSet, ResourceRecordSetFailover};
 
 use super::load_balancer::LoadBalancerAlias;
 use super::record_action::RecordAction;
-use super::records::Route;
+use super::records::{Route, longest_ttl};
 use super::upsert_alias::Upsert;
 use super::{Route53Shift, Route53UpsertAlias};
 use crate::sdk::action::router::Rewrite;
@@ -68,7 +68,7 @@ impl ReadTraffic for RecordReader {
             }
             Destination::SetIdentifiers(params) => (has_share(params, &sets)?, Vec::new()),
         };
-        Ok(Traffic { is_routed, epoch, targets })
+        Ok(Traffic { is_routed, epoch, targets, ttl: longest_ttl(&sets) })
     }
 }
 

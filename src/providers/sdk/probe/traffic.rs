@@ -22,6 +22,8 @@ pub(crate) struct Traffic {
     pub epoch: Option<u64>,
     /// The targets of a record that the step would overwrite. Empty for other kinds of routing.
     pub targets: Vec<String>,
+    /// The TTL of a record that resolvers cache.
+    pub ttl: Option<Duration>,
 }
 
 /// Reads whether the destination of a routing step gets traffic, whoever sent it there.
@@ -57,6 +59,7 @@ impl<R: ReadTraffic> Prober for TrafficProbe<R> {
             Ok(traffic) => traffic,
             Err(failure) => {
                 let cause = match failure.clone().into_observed() {
+                    _ if failure.is_throttled() => CauseKind::LocalThrottled,
                     Observed::Unknown { .. } => CauseKind::ControlPlane,
                     _ => CauseKind::QueryFailed,
                 };
@@ -64,7 +67,13 @@ impl<R: ReadTraffic> Prober for TrafficProbe<R> {
             }
         };
         let role = Some(if traffic.is_routed { Role::Primary } else { Role::Replica });
-        let mut facts = ProbeFacts { role, is_route: true, epoch: traffic.epoch.map(Epoch), ..ProbeFacts::default() };
+        let mut facts = ProbeFacts {
+            role,
+            is_route: true,
+            ttl: traffic.ttl,
+            epoch: traffic.epoch.map(Epoch),
+            ..ProbeFacts::default()
+        };
         if !traffic.is_routed && !traffic.targets.is_empty() {
             let targets = normalize(&traffic.targets).into_iter().take(MAX_REPORTED_TARGETS);
             facts.source = Some(targets.collect::<Vec<_>>().join(", "));

@@ -8,7 +8,10 @@
 pub mod database;
 pub mod reachability;
 
+use std::time::Duration;
+
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
+use crate::sdk::action::router::ASSUMED_TTL;
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::traits::ReadyContext;
 use kernel::model::{Aspect, Finding};
@@ -96,4 +99,12 @@ pub async fn check_targets(targets: &[String], name: &str, ready_context: &Ready
             .extend(reachability::check_serving(&target, call_deadline(&ready_context.context, READ_TIMEOUT)).await);
     }
     findings
+}
+
+/// Adds to the finding about a record how to shorten its TTL, if that is long.
+pub(crate) fn with_ttl_advice(finding: Finding, ttl: Option<Duration>) -> Finding {
+    let Some(seconds) = ttl.filter(|ttl| *ttl > ASSUMED_TTL).map(|ttl| ttl.as_secs()) else { return finding };
+    let advice =
+        format!("{seconds} s after a move; lower the TTL in the zone, since `ttl` applies only to the new record");
+    finding.with("cached for", advice)
 }
