@@ -17,8 +17,8 @@ use crate::vantage::serve::{LazyTlsStream, TlsSource};
 use kernel::model::FailureDomain;
 use providers::postgres::agent::node::Node;
 use providers::postgres::agent::protocol::{
-    ALERT_ONLY_HEADER, CHECKS_PATH, EPOCH_HEADER, MAX_MESSAGE_BYTES, Operation, PATH, RESTARTING_HEADER, Rejection,
-    Request, Response,
+    ALERT_ONLY_HEADER, CHECKS_PATH, EPOCH_HEADER, FINAL_POSITION_HEADER, MAX_MESSAGE_BYTES, Operation, PATH,
+    RESTARTING_HEADER, Rejection, Request, Response,
 };
 use providers::sdk::failure::one_line;
 
@@ -72,12 +72,19 @@ impl Handler {
                              Extension(caller): Extension<Caller>,
                              headers: HeaderMap,
                              body: Bytes| {
+            let mut final_position = None;
+            if headers.contains_key(FINAL_POSITION_HEADER)
+                && handler.authorize(&caller, &headers, &body) == Ok(Operation::Status)
+            {
+                final_position = handler.node.final_position().await;
+            }
             // The status may be from the middle of a restart that has ended since.
             let was_restarting = handler.node.is_restarting();
             let response = handler.handle(&caller, &headers, &body).await;
             let is_restarting = was_restarting || handler.node.is_restarting();
             (
                 [(EPOCH_HEADER, handler.node.epoch().to_string()), (RESTARTING_HEADER, is_restarting.to_string())],
+                final_position.map(|position| [(FINAL_POSITION_HEADER, position)]),
                 Json(response),
             )
         };

@@ -22,6 +22,7 @@ pub mod renamed;
 pub mod schema;
 pub(crate) mod startup_settings;
 mod step_lists;
+mod time_limits;
 pub mod validate;
 
 pub use load::{DEFAULT_FILE, LoadOptions, load};

@@ -220,6 +220,7 @@ impl EngineDriver {
         }
         let now = self.now();
         self.adapters.executor.reconcile_jobs(self.engine.ledger());
+        self.adapters.executor.close_sessions(self.engine.ledger());
         self.adapters.history.tick(now.wall);
         self.adapters.recording.tick(now, &self.engine);
         Ok(())
@@ -334,6 +335,7 @@ impl EngineDriver {
         self.commit(&records, &notices)?;
         if !records.is_empty() {
             self.adapters.executor.reconcile_jobs(self.engine.ledger());
+            self.adapters.executor.close_sessions(self.engine.ledger());
         }
         if records.iter().any(judges_drill) {
             self.publish_verified_backups();

@@ -14,7 +14,7 @@ use kernel::journal::state::ledger::Ledger;
 use kernel::model::{Applied, Blocker, CallId, CallOutcome, Epoch, Observed, Phase, StepCall, Verified};
 use providers::sdk::action::progress::with_progress;
 use providers::sdk::clients::{Clients, with_urgency};
-use providers::sdk::traits::{ActionContext, AnyAction, Authority, CallState, Denied};
+use providers::sdk::traits::{ActionContext, AnyAction, Authority, CallState, Denied, Kept};
 
 /// Minimum interval between verification polls.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -40,6 +40,7 @@ pub(crate) struct Executor {
     results: mpsc::UnboundedSender<CallResult>,
     running: HashMap<CallId, RunningCall>,
     next_job_cleanup: Instant,
+    kept: Arc<Kept>,
 }
 
 struct RunningCall {
@@ -56,8 +57,8 @@ struct CallAuthority {
 }
 
 impl CallAuthority {
-    fn issue(store: Arc<dyn Authority>) -> Arc<Self> {
-        Arc::new(Self { store, state: CallState::start() })
+    fn issue(store: Arc<dyn Authority>, kept: Arc<Kept>) -> Arc<Self> {
+        Arc::new(Self { store, state: CallState::start(kept) })
     }
 }
 
@@ -81,7 +82,17 @@ impl Executor {
         if let Some(jobs) = clients.jobs() {
             jobs.adopt();
         }
-        (Self { clients, authority, results, running: HashMap::new(), next_job_cleanup: Instant::now() }, receiver)
+        (
+            Self {
+                clients,
+                authority,
+                results,
+                running: HashMap::new(),
+                next_job_cleanup: Instant::now(),
+                kept: Arc::default(),
+            },
+            receiver,
+        )
     }
 
     pub(crate) fn clients(&self) -> &Clients {
@@ -91,7 +102,8 @@ impl Executor {
     /// Starts a call.
     pub(crate) fn start(&mut self, call: StepCall) {
         let (id, phase, is_local_work) = (call.call, call.phase, call.spec.works);
-        let (clients, authority) = (Arc::clone(&self.clients), CallAuthority::issue(Arc::clone(&self.authority)));
+        let clients = Arc::clone(&self.clients);
+        let authority = CallAuthority::issue(Arc::clone(&self.authority), Arc::clone(&self.kept));
         tracing::debug!(run = %call.run, step = %call.step, ?phase, attempt = call.attempt, "call");
         let results = self.results.clone();
         let progress = move |evidence, blocker| {
@@ -128,6 +140,11 @@ impl Executor {
         if let Some(running) = self.running.get(&call).filter(is_cancellable) {
             running.abort.abort();
         }
+    }
+
+    /// Closes the sessions that no run will use again.
+    pub(crate) fn close_sessions(&self, ledger: &Ledger) {
+        self.kept.retain(|run| ledger.runs.get(run).is_some_and(|run| run.ended.is_none()));
     }
 
     /// Stops the jobs that their runs no longer wait for, and removes the files of old ones. This follows the journal

@@ -151,7 +151,7 @@ impl ProbeSet {
         self.probes = probes;
         self.agents.update(loaded, &self.clients.apis);
         open_files::provide_for(&specs);
-        self.attempts.runner().replace(specs);
+        self.attempts.runner().replace_with_limits(specs, loaded.time_limits());
         self.attempts.regroup(groups, |probe| loaded.settings.probe(probe).is_some());
         Ok(())
     }

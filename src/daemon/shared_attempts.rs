@@ -24,9 +24,10 @@ impl Groups {
         let databases: HashSet<&ProbeName> =
             pairs.flat_map(|pair| pair.primary.iter().chain([&pair.standby])).collect();
         let (mut groups, mut by_target) = (Self::default(), HashMap::<&TargetHash, Vec<usize>>::new());
+        let time_limits = loaded.time_limits();
         let terms = |index: usize| {
             let (probe, settings) = (&loaded.probes[index], &loaded.probes[index].settings);
-            (&probe.role, settings.interval, settings.fast_interval, settings.timeout)
+            (&probe.role, settings.interval, settings.fast_interval, settings.timeout, time_limits[index])
         };
         for (index, probe) in loaded.probes.iter().enumerate() {
             if !probe.kind.is_active() || !databases.contains(&probe.name) {

@@ -271,7 +271,8 @@ pub struct ProbeTiming {
     /// `interval`).
     #[serde(default)]
     pub fast_interval: Option<HumanDuration>,
-    /// Time limit for one attempt. If it is longer than the interval, attempts overlap.
+    /// Time limit for one attempt (default: 1s, plus the round trips that were answered). If it is longer than the
+    /// interval, attempts overlap.
     #[serde(default)]
     pub timeout: Option<HumanDuration>,
     /// Number of consecutive failed attempts that make the target down.

@@ -30,8 +30,9 @@ use crate::sdk::config::path::Path;
 use crate::sdk::probe::causes::{CONNECTION, LOCAL, degraded, down, unknown};
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::connection_cache::{CachedConnection, ConnectionCache};
+use crate::sdk::prober::replay_meter::ReplayMeter;
 use crate::sdk::prober::storage_watch::StorageWatch;
-use crate::sdk::prober::{ProbeBuildError, ProbeClients, ProbeContext, check_role, observation_with_facts};
+use crate::sdk::prober::{ProbeBuildError, ProbeClients, ProbeContext, check_role, distance, observation_with_facts};
 use crate::sdk::sync::lock;
 use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
@@ -120,11 +121,12 @@ impl Mysql {
 
     /// Returns a deadline after that of the runner, which knows what a timeout is to be blamed on.
     fn deadline(&self) -> Instant {
-        Instant::now() + self.timeout * 2
+        Instant::now() + self.timeout * 2 + distance::MAX_ALLOWANCE
     }
 
     async fn run_checks(&self, session: &mut Session) -> Result<ProbeFacts, ProbeError> {
         let started = Instant::now();
+        distance::begin_reading();
         session.deadline = self.deadline();
         let state = State::fetch(session).await?;
         if state.manager().is_some() && state.status.text("wsrep_ready") == "OFF" {
@@ -226,6 +228,7 @@ struct Tracker {
     last_source: Option<String>,
     /// The last time at which no commit waited, or a replica had just acknowledged one.
     acknowledged_at: Option<Instant>,
+    replay: ReplayMeter,
 }
 
 impl Tracker {
@@ -237,7 +240,13 @@ impl Tracker {
                 self.describe_primary(state, &mut facts);
                 self.describe_semi_sync(state, now, timeout, &mut facts);
             }
-            (Role::Replica, Some(channel)) => self.describe_replica(state, channel, &mut facts),
+            (Role::Replica, Some(channel)) => {
+                self.describe_replica(state, channel, &mut facts);
+                // An applier that is stopped has no rate.
+                let backlog = if channel.is_applying() { state.backlog().count() } else { 0 };
+                let applied = state.replicated.position(channel.source_id.as_deref().unwrap_or_default());
+                facts.replay_time = self.replay.record(now, applied, backlog);
+            }
             (Role::Replica, None) => {}
         }
         // The members of a cluster share one log, and several sources have no common one.

@@ -25,7 +25,7 @@ use crate::sdk::probe::manager_epoch::ManagerEpoch;
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::dial::dial;
 use crate::sdk::prober::stage::StageTracker;
-use crate::sdk::prober::{ProbeBuildError, ProbeContext, check_role, observation_with_facts};
+use crate::sdk::prober::{ProbeBuildError, ProbeContext, check_role, distance, observation_with_facts};
 use crate::sdk::sync::lock;
 use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
@@ -121,6 +121,7 @@ fn apply_config(facts: &mut ProbeFacts, config: &DynamicConfig) {
             lag: None,
             missing: None,
             to_replay: None,
+            replay_time: None,
             source: None,
             follower: None,
             ..std::mem::take(facts)
@@ -145,7 +146,7 @@ impl ClusterProbe {
     /// Runs one of several concurrent checks until `deadline`. Each needs its own stage to attribute its timeout.
     async fn bounded<T>(&self, deadline: Instant, check: impl Future<Output = T>) -> Result<T, ProbeError> {
         let tracker = StageTracker::default();
-        let result = tokio::time::timeout_at(deadline.into(), tracker.scope(check)).await;
+        let result = distance::timeout_at(deadline, tracker.scope(check)).await;
         result.map_err(|_| tracker.timed_out(self.context.timeout))
     }
 
@@ -158,16 +159,18 @@ impl ClusterProbe {
         let leader = lock(&self.leader).clone()?;
         let observation = self.check_server(&leader, deadline).await;
         let still_leads = match role(&observation) {
-            Some(Role::Replica) => {
-                self.client.status(&leader.api, deadline).await.is_ok_and(|status| status["role"] == "standby_leader")
-            }
+            Some(Role::Replica) => self
+                .client
+                .status(&leader.api, distance::extended(deadline))
+                .await
+                .is_ok_and(|status| status["role"] == "standby_leader"),
             role => role.is_some(),
         };
         if still_leads {
             return Some(observation);
         }
         *lock(&self.leader) = None;
-        (Instant::now() >= deadline).then_some(observation)
+        (Instant::now() >= distance::extended(deadline)).then_some(observation)
     }
 
     async fn check_primary(&self, server: Arc<Server>, deadline: Instant) -> Result<Checked, Checked> {
@@ -205,7 +208,8 @@ impl ClusterProbe {
             let error = errors.into_iter().max_by_key(|error| error.ours);
             error.unwrap_or_else(|| ProbeError::local(CauseKind::LocalSettings, "`api` is empty"))
         })?;
-        self.client.find_api(deadline).await.map_err(|failure| classify(failure, deadline))
+        let found = self.client.find_api(distance::extended(deadline)).await;
+        found.inspect(|_| distance::record_answer()).map_err(|failure| classify(failure, deadline))
     }
 
     /// Replaces the known members, keeping their connections, and returns the leader.
@@ -244,7 +248,7 @@ impl ClusterProbe {
     /// Returns the member that Patroni names as the leader, and the cluster's configuration.
     async fn ask_patroni(&self, deadline: Instant) -> Result<(Option<Arc<Server>>, DynamicConfig), ProbeError> {
         let api = self.find_api(deadline).await?;
-        let snapshot = self.client.read_from(api, deadline).await.map_err(|failure| {
+        let snapshot = self.client.read_from(api, distance::extended(deadline)).await.map_err(|failure| {
             // Without its DCS, Patroni demotes the primary and promotes no other.
             let has_members = !lock(&self.servers).is_empty();
             match has_members {
@@ -252,6 +256,7 @@ impl ClusterProbe {
                 false => ProbeError::local(CauseKind::ControlPlane, failure.reason),
             }
         })?;
+        distance::record_answer();
         Ok((self.update_members(&snapshot)?, snapshot.config))
     }
 
@@ -302,7 +307,11 @@ impl ClusterProbe {
             return Ok(());
         }
         let api = self.find_api(deadline).await?;
-        self.client.read_from(api, deadline).await.map(drop).map_err(|failure| classify(failure, deadline))
+        self.client
+            .read_from(api, distance::extended(deadline))
+            .await
+            .map(drop)
+            .map_err(|failure| classify(failure, deadline))
     }
 }
 
@@ -322,7 +331,7 @@ impl Prober for ClusterProbe {
         };
         let leader = lock(&self.leader).clone();
         if let Some(leader) = leader {
-            let deadline = started + self.context.timeout.mul_f32(0.7);
+            let deadline = distance::extended(started + self.context.timeout.mul_f32(0.7));
             self.epoch.report(&mut observation, deadline, Box::pin(self.fetch_epoch(&leader.api, deadline))).await;
             if let ProbeObservation::Up { facts: Some(facts), .. } = &mut observation {
                 apply_config(facts, &lock(&self.config));

@@ -45,12 +45,13 @@ pub(crate) async fn set(
     value: &str,
     deadline: Instant,
 ) -> ActionResult<()> {
+    let mut statements = Vec::new();
     if setting.contains('.') {
         // Before PostgreSQL 17, the session must know a custom setting.
-        session.query(&format!("SET {setting} = ''; RESET {setting}"), deadline).await?;
+        statements.push(format!("SET {setting} = ''; RESET {setting}"));
     }
-    let sql = format!("ALTER SYSTEM SET {setting} = {}", quote_literal(value));
+    statements.push(format!("ALTER SYSTEM SET {setting} = {}", quote_literal(value)));
     let permit = context.acquire_permit()?;
-    session.execute(permit, &sql, deadline).await.map_err(WriteFailure::preparatory)?;
+    session.execute_each(permit, &statements, deadline).await.map_err(WriteFailure::preparatory)?;
     Ok(())
 }

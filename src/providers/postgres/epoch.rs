@@ -39,58 +39,70 @@ pub(crate) enum EpochGuard {
 
 /// Fails if a higher epoch has changed the server. A role that may not read the settings goes unguarded.
 pub(crate) async fn check(context: &ActionContext, session: &Session, deadline: Instant) -> ActionResult<EpochGuard> {
-    match session.query_value(&format!("SELECT newest::text FROM ({NEWEST_EPOCH_QUERY}) AS marks"), deadline).await {
-        Ok(newest) => check_not_overtaken(context, &newest).map(|()| EpochGuard::Active),
-        Err(failure) if failure.kind == FailureKind::Denied => Ok(EpochGuard::Unavailable(failure.reason)),
-        Err(failure) => Err(failure.into()),
-    }
+    StoredEpochs::fetch(session, deadline).await?.check(context)
 }
 
 /// Records this run's epoch, unless a higher one exists.
 pub(crate) async fn record(context: &ActionContext, session: &Session, deadline: Instant) -> ActionResult<EpochGuard> {
-    let name = format!("failoverd.epoch_{}", context.epoch);
-    let run = quote_literal(context.run.as_ref().map_or("none", |run| run.as_str()));
-    // Before PostgreSQL 17, `ALTER SYSTEM` accepts only a setting that the session knows, hence the `SET`. It is sent
-    // with the read, because every round trip delays the failover.
-    let sql = format!(
-        "SET {name} = {run}; SELECT coalesce(max(epoch), 0)::text, \
-         coalesce(string_agg(epoch::text, ' ') FILTER (WHERE epoch < {}), '') FROM (SELECT DISTINCT \
-         substring(name from '^failoverd\\.epoch_([0-9]{{1,18}})$')::bigint AS epoch FROM pg_file_settings) AS marks",
-        context.epoch
-    );
-    let row = match session.query(&sql, deadline).await {
-        Ok(result) => result.first.unwrap_or_default(),
-        Err(failure) if failure.kind == FailureKind::Denied => return Ok(EpochGuard::Unavailable(failure.reason)),
-        Err(failure) => return Err(failure.into()),
-    };
-    let mut columns = row.into_iter().flatten();
-    check_not_overtaken(context, &columns.next().unwrap_or_default())?;
-    let sql = format!("ALTER SYSTEM SET {name} = {run}");
-    let permit = context.acquire_permit()?;
-    match session.execute(permit, &sql, deadline).await.map_err(WriteFailure::preparatory) {
-        Ok(_) => {}
-        // `Refused` means `allow_alter_system = off` (PostgreSQL 17 or later), used where another tool manages the
-        // settings.
-        Err(failure) if matches!(failure.kind, FailureKind::Denied | FailureKind::Refused) => {
-            return Ok(EpochGuard::Unavailable(failure.reason));
-        }
-        Err(failure) => return Err(failure.into()),
-    }
-    // Remove older settings so that they do not accumulate with each run.
-    let older = columns.next().unwrap_or_default();
-    for epoch in older.split_ascii_whitespace().take(MAX_CLEANUP_EPOCHS).filter_map(|text| text.parse::<u64>().ok()) {
-        session.query(&format!("SET failoverd.epoch_{epoch} = ''"), deadline).await?;
-        let sql = format!("ALTER SYSTEM RESET failoverd.epoch_{epoch}");
-        let permit = context.acquire_permit()?;
-        session.execute(permit, &sql, deadline).await.map_err(WriteFailure::preparatory)?;
-    }
-    Ok(EpochGuard::Active)
+    StoredEpochs::fetch(session, deadline).await?.replace(context, session, deadline).await
 }
 
-/// Fails if the highest recorded epoch is above this run's.
-fn check_not_overtaken(context: &ActionContext, newest: &str) -> ActionResult<()> {
-    let newest = newest.parse().map_err(|_| Failure::unknown("postgres: an epoch that is not a number"))?;
-    context.check_epoch("the server", newest)
+/// The epochs on a server.
+pub(crate) enum StoredEpochs {
+    Readable(Vec<u64>),
+    Denied(String),
+}
+
+impl StoredEpochs {
+    pub(crate) async fn fetch(session: &Session, deadline: Instant) -> Result<Self, Failure> {
+        let sql = "SELECT DISTINCT substring(name from '[0-9]+') FROM pg_file_settings \
+                   WHERE name ~ '^failoverd\\.epoch_[0-9]{1,18}$'";
+        match session.query_column(sql, deadline).await {
+            Ok(epochs) => Ok(Self::Readable(epochs.iter().filter_map(|epoch| epoch.parse().ok()).collect())),
+            Err(failure) if failure.kind == FailureKind::Denied => Ok(Self::Denied(failure.reason)),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// See [`check`].
+    pub(crate) fn check(&self, context: &ActionContext) -> ActionResult<EpochGuard> {
+        match self {
+            Self::Readable(epochs) => {
+                context.check_epoch("the server", epochs.iter().copied().max().unwrap_or_default())?;
+                Ok(EpochGuard::Active)
+            }
+            Self::Denied(reason) => Ok(EpochGuard::Unavailable(reason.clone())),
+        }
+    }
+
+    /// Records the run's epoch, and removes older ones so that they do not accumulate.
+    pub(crate) async fn replace(
+        self,
+        context: &ActionContext,
+        session: &Session,
+        deadline: Instant,
+    ) -> ActionResult<EpochGuard> {
+        let guard = self.check(context)?;
+        let Self::Readable(epochs) = self else { return Ok(guard) };
+        let run = quote_literal(context.run.as_ref().map_or("none", |run| run.as_str()));
+        // Before PostgreSQL 17, `ALTER SYSTEM` accepts only a setting that the session knows, hence each `SET`.
+        let own = format!("SET failoverd.epoch_{} = {run}", context.epoch);
+        let mut statements = vec![own.clone(), format!("ALTER SYSTEM {own}")];
+        for epoch in epochs.iter().filter(|epoch| **epoch < context.epoch.0).take(MAX_CLEANUP_EPOCHS) {
+            statements.push(format!("SET failoverd.epoch_{epoch} = ''"));
+            statements.push(format!("ALTER SYSTEM RESET failoverd.epoch_{epoch}"));
+        }
+        let permit = context.acquire_permit()?;
+        match session.execute_each(permit, &statements, deadline).await.map_err(WriteFailure::preparatory) {
+            Ok(_) => Ok(guard),
+            // `Refused` means `allow_alter_system = off` (PostgreSQL 17 or later), used where another tool manages the
+            // settings.
+            Err(failure) if matches!(failure.kind, FailureKind::Denied | FailureKind::Refused) => {
+                Ok(EpochGuard::Unavailable(failure.reason))
+            }
+            Err(failure) => Err(failure.into()),
+        }
+    }
 }
 
 impl EpochGuard {

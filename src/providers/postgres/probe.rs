@@ -39,7 +39,7 @@ use crate::sdk::prober::dial::dial;
 use crate::sdk::prober::epoch_cache::CachedEpoch;
 use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::prober::storage_watch::{StorageWatch, WriteCounts};
-use crate::sdk::prober::{ProbeBuildError, ProbeClients, ProbeContext, read_secret};
+use crate::sdk::prober::{ProbeBuildError, ProbeClients, ProbeContext, distance, read_secret};
 use crate::sdk::sync::lock;
 use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
@@ -217,6 +217,7 @@ impl Postgres {
     /// A standby that has lost its primary must not need more round trips than before: a distant one would time out
     /// just when it is needed. So queries that do not depend on each other are sent together.
     async fn run_checks(&self, session: &Session) -> Result<ProbeFacts, ProbeError> {
+        distance::begin_reading();
         let mut facts = self.replication.read(&session.client).await?;
         // A held primary has no source, so its replication is never broken.
         let may_be_held = facts.role == Some(Role::Replica)

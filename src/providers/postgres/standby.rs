@@ -37,14 +37,19 @@ const REPLAY_BLOCKERS: &str = "pg_stat_activity AS held, pg_stat_activity AS rep
         WHERE wanted.pid = replay.pid AND NOT wanted.granted AND has.pid = held.pid AND has.granted) \
       OR replay.wait_event LIKE 'RecoveryConflict%' AND held.backend_xmin IS NOT NULL)";
 
-/// Describes the oldest session that blocks replay, as a suffix for a message. Empty if there is none.
+/// Describes the command or the oldest session that blocks replay, as a suffix for a message. Empty if there is none.
 pub(crate) async fn describe_blocker(session: &Session, deadline: Instant) -> Result<String, Failure> {
     let sql = format!(
         "SELECT held.pid::text, coalesce(held.usename, ''), \
          round(extract(epoch FROM clock_timestamp() - held.xact_start))::text \
          FROM {REPLAY_BLOCKERS} ORDER BY held.xact_start LIMIT 1"
     );
-    let Some(row) = session.query(&sql, deadline).await?.first else { return Ok(String::new()) };
+    let restoring = "SELECT FROM pg_stat_activity WHERE wait_event = 'RestoreCommand'";
+    let (blockers, restoring) = tokio::try_join!(session.query(&sql, deadline), session.query(restoring, deadline))?;
+    if restoring.returned > 0 {
+        return Ok("; it waits for its restore_command".into());
+    }
+    let Some(row) = blockers.first else { return Ok(String::new()) };
     let row: Vec<String> = row.into_iter().flatten().collect();
     let [pid, user, seconds] = row.as_slice() else { return Ok(String::new()) };
     Ok(format!(

@@ -23,7 +23,7 @@ use crate::sdk::config::{ClientCertificate, SecretText};
 use crate::sdk::failure::{Failure, FailureKind, WriteFailure, find_cause, one_line};
 use crate::sdk::net::dial::dial;
 use crate::sdk::net::tls::{ClientSettings, TrustStore, VerifyMode};
-use crate::sdk::traits::Permit;
+use crate::sdk::traits::{ActionContext, Permit};
 
 /// Timeout for logging in, which takes one or two round trips.
 const LOGIN_TIMEOUT: Duration = CONNECT_TIMEOUT;
@@ -199,6 +199,19 @@ pub async fn connect(url: &SecretText, deadline: Instant) -> Result<MultiplexedC
     tokio::time::timeout_at(deadline.into(), open)
         .await
         .unwrap_or_else(|_| Err(Failure::retryable("redis: cannot connect in time")))
+}
+
+/// Returns the connection that the run has kept with this server, or else a new one. Commands on its clones that are
+/// awaited together are sent together, and run in order.
+pub(crate) async fn resume(
+    context: &ActionContext,
+    url: &SecretText,
+    deadline: Instant,
+) -> Result<MultiplexedConnection, Failure> {
+    match context.take_kept(url) {
+        Some(connection) => Ok(connection),
+        None => connect(url, deadline).await,
+    }
 }
 
 /// Reads and parses a URL.

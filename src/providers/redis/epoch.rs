@@ -34,9 +34,19 @@ pub(crate) enum WriteOrder {
 }
 
 /// The stored epoch, or the reason why it cannot be read.
-enum StoredEpoch {
+pub(crate) enum StoredEpoch {
     Value(u64),
     Unreadable(String),
+}
+
+impl StoredEpoch {
+    /// See [`check`].
+    pub(crate) fn check(&self, context: &ActionContext) -> ActionResult<()> {
+        match self {
+            Self::Value(newest) => context.check_epoch("the server", *newest),
+            Self::Unreadable(_) => Ok(()),
+        }
+    }
 }
 
 /// Fails if a higher epoch has changed the server.
@@ -45,13 +55,13 @@ pub(crate) async fn check(
     connection: &mut MultiplexedConnection,
     deadline: Instant,
 ) -> ActionResult<()> {
-    match read_epoch(connection, deadline).await? {
-        StoredEpoch::Value(newest) => context.check_epoch("the server", newest),
-        StoredEpoch::Unreadable(_) => Ok(()),
-    }
+    read_epoch(connection, deadline).await?.check(context)
 }
 
-async fn read_epoch(connection: &mut MultiplexedConnection, deadline: Instant) -> Result<StoredEpoch, Failure> {
+pub(crate) async fn read_epoch(
+    connection: &mut MultiplexedConnection,
+    deadline: Instant,
+) -> Result<StoredEpoch, Failure> {
     let stored: Option<Vec<u8>> = match query(connection, cmd("GET").arg(EPOCH_KEY), deadline).await {
         Ok(stored) => stored,
         Err(failure) if failure.kind == FailureKind::Unknown => return Err(failure),
@@ -96,23 +106,29 @@ async fn prepare_transaction(
     order: WriteOrder,
     deadline: Instant,
 ) -> ActionResult<Option<String>> {
-    match query::<Reply>(connection, cmd("WATCH").arg(EPOCH_KEY), deadline).await {
-        Ok(_) => {}
-        Err(failure) if failure.kind == FailureKind::Unknown => return Err(failure.into()),
-        Err(failure) => return Ok(Some(failure.reason)),
-    }
-    match read_epoch(connection, deadline).await? {
-        StoredEpoch::Value(newest) => context.check_epoch("the server", newest)?,
-        StoredEpoch::Unreadable(reason) => return Ok(Some(reason)),
-    }
-    let mut write = cmd("EVAL");
-    write.arg(SET_EPOCH_SCRIPT).arg(1).arg(EPOCH_KEY).arg(context.epoch.0);
-    let mut transaction = commands.to_vec();
-    transaction.insert(if order == WriteOrder::Before { 0 } else { transaction.len() }, write);
-    let Err(failure) = query::<Reply>(connection, &cmd("MULTI"), deadline).await.map(drop) else {
-        return queue_or_discard(connection, &transaction, deadline).await;
+    let (watch, multi) = (cmd("WATCH").arg(EPOCH_KEY).to_owned(), cmd("MULTI"));
+    let (mut for_watch, mut for_read) = (connection.clone(), connection.clone());
+    let (watched, stored, begun) = tokio::join!(
+        query::<Reply>(&mut for_watch, &watch, deadline),
+        read_epoch(&mut for_read, deadline),
+        query::<Reply>(connection, &multi, deadline)
+    );
+    let (stored, has_begun) = (stored?, begun.is_ok());
+    stored.check(context)?;
+    let obstacle = match (watched.and(begun), stored) {
+        (Err(failure), _) if failure.kind == FailureKind::Unknown => return Err(failure.into()),
+        (Err(Failure { reason, .. }), _) | (_, StoredEpoch::Unreadable(reason)) => reason,
+        (Ok(_), StoredEpoch::Value(_)) => {
+            let write = cmd("EVAL").arg(SET_EPOCH_SCRIPT).arg(1).arg(EPOCH_KEY).arg(context.epoch.0).to_owned();
+            let mut transaction = commands.to_vec();
+            transaction.insert(if order == WriteOrder::Before { 0 } else { transaction.len() }, write);
+            return queue_or_discard(connection, &transaction, deadline).await;
+        }
     };
-    if failure.kind == FailureKind::Unknown { Err(failure.into()) } else { Ok(Some(failure.reason)) }
+    if has_begun {
+        query::<Reply>(connection, &cmd("DISCARD"), deadline).await?;
+    }
+    Ok(Some(obstacle))
 }
 
 /// Queues all commands. Returns `Some` with the reason if the change must proceed unguarded.
@@ -133,12 +149,14 @@ async fn queue_or_discard(
     Ok(None)
 }
 
-/// Queues the commands one at a time, so that a rejected one reports its own error.
+/// Queues the commands in one round trip. Unlike in a pipeline of the client, a rejected one reports its own error.
 async fn queue(connection: &mut MultiplexedConnection, commands: &[Cmd], deadline: Instant) -> Result<(), Failure> {
+    let mut queued = Vec::new();
     for command in commands {
-        query::<Reply>(connection, command, deadline).await?;
+        let mut connection = connection.clone();
+        queued.push(async move { query::<Reply>(&mut connection, command, deadline).await.map(drop) });
     }
-    Ok(())
+    futures::future::join_all(queued).await.into_iter().collect()
 }
 
 async fn exec_transaction(

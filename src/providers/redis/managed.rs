@@ -4,11 +4,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use redis::aio::MultiplexedConnection;
 use redis::cmd;
 use serde_json::Value;
 
 use super::client::{connect, query};
 use super::replication::info_field;
+use crate::redis::client::resume;
 use crate::sdk::action::parameters::display_url;
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
@@ -45,12 +47,12 @@ pub(super) struct Unmanaged<A> {
 }
 
 async fn check_unmanaged(
+    mut connection: MultiplexedConnection,
     url: &SecretText,
     replacement: Option<&'static str>,
     clients: &Clients,
     deadline: Instant,
 ) -> Result<(), Failure> {
-    let mut connection = connect(url, deadline).await?;
     let info: String = match query(&mut connection, &cmd("INFO"), deadline).await {
         // The action reports the permissions that it lacks.
         Err(failure) if matches!(failure.kind, FailureKind::Denied | FailureKind::Refused) => return Ok(()),
@@ -88,9 +90,20 @@ async fn check_unmanaged(
 
 impl<A: Action> Action for Unmanaged<A> {
     async fn observe(&self, context: &ActionContext) -> Observed {
-        match check_unmanaged(&self.url, self.replacement, &self.clients, call_deadline(context, READ_TIMEOUT)).await {
-            Ok(()) => self.action.observe(context).await,
-            Err(failure) => failure.into_observed(),
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let both = async {
+            // The action gets the same connection, so that this check adds no round trip.
+            let connection = resume(context, &self.url, deadline).await?;
+            context.keep(&self.url, connection.clone());
+            let unmanaged = check_unmanaged(connection, &self.url, self.replacement, &self.clients, deadline);
+            tokio::try_join!(unmanaged, async { Ok(self.action.observe(context).await) })
+        };
+        match both.await {
+            Ok(((), observed)) => observed,
+            Err(failure) => {
+                context.take_kept::<MultiplexedConnection>(&self.url);
+                failure.into_observed()
+            }
         }
     }
 
@@ -112,7 +125,11 @@ impl<A: Action> Action for Unmanaged<A> {
 
     async fn ready(&self, context: &ReadyContext) -> Vec<Finding> {
         let deadline = call_deadline(&context.context, READ_TIMEOUT);
-        match check_unmanaged(&self.url, self.replacement, &self.clients, deadline).await {
+        let unmanaged = async {
+            let connection = connect(&self.url, deadline).await?;
+            check_unmanaged(connection, &self.url, self.replacement, &self.clients, deadline).await
+        };
+        match unmanaged.await {
             Ok(()) => self.action.ready(context).await,
             Err(failure) => vec![finding_from_failure(&context.subject, failure)],
         }

@@ -31,7 +31,7 @@ use crate::sdk::prober::dial::dial;
 use crate::sdk::prober::epoch_cache::{CachedEpoch, USUAL_MAX_AGE};
 use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::prober::storage_watch::{StorageWatch, WriteCounts};
-use crate::sdk::prober::{ProbeBuildError, ProbeClients, ProbeContext, read_secret};
+use crate::sdk::prober::{ProbeBuildError, ProbeClients, ProbeContext, distance, read_secret};
 use crate::sdk::sync::lock;
 use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
@@ -42,7 +42,7 @@ use kernel::model::{CauseKind, Epoch, HumanDuration, Lag, ProbeFacts, ProbeObser
 const MAX_LINK_SILENCE: Duration = Duration::from_secs(15);
 
 /// Timeout for an unsolicited error, which arrives right after connecting or not at all.
-const GREETING_TIMEOUT: Duration = Duration::from_millis(300);
+const GREETING_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// The number of hash slots in Redis Cluster.
 const CLUSTER_SLOTS: u64 = 16_384;
@@ -66,6 +66,7 @@ struct Session {
 
 impl Session {
     async fn read_facts(&mut self, storage: &StorageWatch) -> Result<ProbeFacts, ProbeError> {
+        distance::begin_reading();
         let mut facts = query_facts(&mut self.connection).await?;
         let epoch = match self.epoch.filter(|cached| cached.is_current(&facts, USUAL_MAX_AGE)) {
             Some(cached) => cached,
@@ -155,7 +156,7 @@ impl Redis {
 
     async fn fetch_facts(&self) -> Result<ProbeFacts, ProbeError> {
         if let Some(mut pooled) = self.pool.take() {
-            match pooled.client.read_facts(&self.storage).await {
+            match distance::exchanges(pooled.client.read_facts(&self.storage)).await {
                 // The pooled connection broke since the last attempt. The server may be up again, so reconnect.
                 Err(fault) if fault.is_connection_reset() => {}
                 result => return self.pool.finish(pooled, result),
@@ -169,7 +170,7 @@ impl Redis {
 
     async fn query_new_connection(&self) -> Result<ProbeFacts, ProbeError> {
         let mut pooled = self.connect().await?;
-        let result = pooled.client.read_facts(&self.storage).await;
+        let result = distance::exchanges(pooled.client.read_facts(&self.storage)).await;
         if result.is_ok() {
             self.pool.put_back(pooled);
         }

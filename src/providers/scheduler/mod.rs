@@ -1,7 +1,7 @@
 //! Runs all probes of this process on one scheduler.
 //!
 //! One loop on a dedicated thread ([`Scheduler::spawn_on_thread`]) keeps the schedule of next starts; an attempt is a
-//! task only while it runs. Each attempt has one overall deadline, so a hung target delays no other probe. Light
+//! task only while it runs. Each attempt has a deadline of its own, so a hung target delays no other probe. Light
 //! attempts ([`AnyProbe::is_light`]) run on the same thread, since thread switches and wake-ups are most of a probe's
 //! cost. The others run on the daemon's runtime.
 //!
@@ -42,6 +42,7 @@ use crate::sdk::clients::budget::ROUTINE_INTERVAL;
 use crate::sdk::clients::demand::Demand;
 use crate::sdk::prober::recheck::RecheckQueue;
 pub use crate::sdk::prober::recheck::RecheckTrigger;
+use crate::sdk::prober::{TimeLimit, TimedAttempt, run_timed};
 use crate::sdk::sync::lock;
 use crate::sdk::traits::AnyProbe;
 use kernel::model::{CauseKind, Health, HumanDuration, ProbeName, ProbeObservation};
@@ -127,7 +128,7 @@ pub struct RunnerStats {
 /// and callers never wait.
 #[derive(Default)]
 struct Inbox {
-    replace: Option<Vec<ProbeSpec>>,
+    replace: Option<(Vec<ProbeSpec>, Vec<TimeLimit>)>,
     paces: HashMap<ProbeName, Pace>,
     requested: HashSet<ProbeName>,
     rechecks: HashSet<ProbeName>,
@@ -171,7 +172,13 @@ impl RunnerHandle {
     /// Replaces all probes. A probe with unchanged name and timing keeps its phase and pace. Attempts of removed probes
     /// are aborted.
     pub fn replace(&self, probes: Vec<ProbeSpec>) {
-        self.0.submit(|inbox| inbox.replace = Some(probes));
+        self.replace_with_limits(probes, Vec::new());
+    }
+
+    /// Like [`Self::replace`], with what each timeout limits, by the caller's index (default: the whole attempt).
+    #[doc(hidden)]
+    pub fn replace_with_limits(&self, probes: Vec<ProbeSpec>, limits: Vec<TimeLimit>) {
+        self.0.submit(|inbox| inbox.replace = Some((probes, limits)));
     }
 
     /// Returns the trigger that this probe fires when its cached connection is closed.
@@ -206,8 +213,6 @@ struct InFlight {
     abort: AbortHandle,
 }
 
-type AttemptResult = (Instant, Instant, ProbeObservation);
-
 /// The scheduler. Run it as one task. It sends its events as `E`, which may be their released view.
 #[doc(hidden)]
 pub struct Scheduler<E = SchedulerEvent> {
@@ -215,9 +220,11 @@ pub struct Scheduler<E = SchedulerEvent> {
     events: mpsc::Sender<E>,
     cancel: CancellationToken,
     schedule: Schedule,
+    /// By the caller's index of each probe.
+    time_limits: Vec<TimeLimit>,
     /// The requested attempts that have yet to start.
     requested: BTreeSet<ProbeName>,
-    running: JoinSet<AttemptResult>,
+    running: JoinSet<TimedAttempt>,
     in_flight: HashMap<Id, InFlight>,
     backlog: VecDeque<E>,
     /// The deadline for flushing the backlog, or `None` if it is empty.
@@ -242,7 +249,7 @@ enum StartReason {
 
 enum Wakeup {
     Cancelled,
-    Finished(Result<(Id, AttemptResult), JoinError>),
+    Finished(Result<(Id, TimedAttempt), JoinError>),
     ChannelReady,
     Other,
 }
@@ -258,6 +265,7 @@ impl<E: From<SchedulerEvent> + Send + 'static> Scheduler<E> {
             events,
             cancel,
             schedule: Schedule::new(Instant::now()),
+            time_limits: Vec::new(),
             requested: BTreeSet::new(),
             running: JoinSet::new(),
             in_flight: HashMap::new(),
@@ -373,7 +381,8 @@ impl<E: From<SchedulerEvent> + Send + 'static> Scheduler<E> {
 
     fn process_inbox(&mut self, now: Instant) {
         let inbox = std::mem::take(&mut *lock(&self.shared.inbox));
-        if let Some(probes) = inbox.replace {
+        if let Some((probes, time_limits)) = inbox.replace {
+            self.time_limits = time_limits;
             self.schedule.replace(probes, now);
             let schedule = &mut self.schedule;
             self.in_flight.retain(|_, attempt| {
@@ -431,14 +440,14 @@ impl<E: From<SchedulerEvent> + Send + 'static> Scheduler<E> {
         // after the last success of its primary.
         let common_start =
             if probe.shares_reads() && reason == StartReason::Scheduled { slot.last_due() } else { None };
+        let time_limit = self.time_limits.get(slot.spec.index).copied().unwrap_or(TimeLimit::Total);
         slot.record_start(now);
         self.stats.started += 1;
         let attempt = {
             let probe = Arc::clone(&probe);
             async move {
                 let started = common_start.unwrap_or_else(Instant::now);
-                let observation = demand.scope(crate::sdk::prober::run_attempt(&*probe, timeout)).await;
-                (started, Instant::now(), observation)
+                demand.scope(run_timed(&*probe, timeout, time_limit, started)).await
             }
         };
         let worker = if probe.is_light() { None } else { self.worker_runtime.as_ref() };
@@ -451,7 +460,7 @@ impl<E: From<SchedulerEvent> + Send + 'static> Scheduler<E> {
         self.in_flight.insert(attempt.abort.id(), attempt);
     }
 
-    fn finish(&mut self, finished: Result<(Id, AttemptResult), JoinError>) {
+    fn finish(&mut self, finished: Result<(Id, TimedAttempt), JoinError>) {
         let id = match &finished {
             Ok((id, _)) => *id,
             Err(error) => error.id(),
@@ -461,19 +470,24 @@ impl<E: From<SchedulerEvent> + Send + 'static> Scheduler<E> {
         let Some(slot) = self.schedule.get_mut(attempt.slot_id) else { return };
         slot.in_flight = slot.in_flight.saturating_sub(1);
         let (index, is_routine) = (slot.spec.index, slot.is_normal_pace() && attempt.reason == StartReason::Scheduled);
-        let (started, finished, mut observation) = match finished {
+        let TimedAttempt { started, finished, allowance, mut observation } = match finished {
             Ok((_, finished)) => finished,
             // The attempt catches its own panics, so this one came from a destructor.
             Err(_) => {
                 let panicked =
                     ProbeObservation::unknown(CauseKind::LocalResource, "the probe itself failed (a bug: it panicked)");
-                (attempt.spawned, Instant::now(), panicked)
+                TimedAttempt {
+                    started: attempt.spawned,
+                    finished: Instant::now(),
+                    allowance: Duration::ZERO,
+                    observation: panicked,
+                }
             }
         };
         let threshold = STALL_THRESHOLD.max(attempt.timeout / 4);
         let loop_lag = self.total_lag.saturating_sub(attempt.lag_at_start);
         // The attempt's task may have been delayed even if the loop was not.
-        let task_lag = finished.saturating_duration_since(attempt.spawned).saturating_sub(attempt.timeout);
+        let task_lag = finished.saturating_duration_since(attempt.spawned).saturating_sub(attempt.timeout + allowance);
         let lag = loop_lag.max(task_lag);
         if lag > threshold && observation.health() != Health::Up {
             observation = ProbeObservation::unknown(

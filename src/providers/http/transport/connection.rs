@@ -17,6 +17,7 @@ use super::parser::HeadParser;
 use super::request::EncodedRequest;
 use super::response::{BodySource, Response};
 use crate::sdk::prober::classify::{ProbeError, classify_io};
+use crate::sdk::prober::distance;
 use crate::sdk::prober::tls::{blame_missing_certificate, negotiate, server_name};
 use kernel::model::CauseKind;
 
@@ -93,7 +94,10 @@ impl Connection {
     pub(crate) async fn send(&mut self, request: &EncodedRequest) -> Result<Response, ProbeError> {
         match self.exchange(request).await {
             Err(error) if self.lacks_certificate && self.served == 0 => Err(blame_missing_certificate(error)),
-            result => result.inspect(|_| self.served += 1),
+            result => result.inspect(|_| {
+                self.served += 1;
+                distance::record_answer();
+            }),
         }
     }
 

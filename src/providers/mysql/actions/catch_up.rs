@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::mysql::client::connect;
+use crate::mysql::client::resume;
 use crate::mysql::server::layout::require_gtids;
 use crate::mysql::server::state::State;
 use crate::mysql::settings::MysqlCatchUp;
@@ -31,9 +31,13 @@ impl TryAction for CatchUp {
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         let ca_file = self.0.ca_file.as_deref();
         let (mut replica, mut source) =
-            tokio::try_join!(connect(context, &self.0.url, ca_file), connect(context, &self.0.source, ca_file))?;
-        let mut state = State::fetch(&mut replica).await?;
-        let goal = State::fetch(&mut source).await?;
+            tokio::try_join!(resume(context, &self.0.url, ca_file), resume(context, &self.0.source, ca_file))?;
+        let (mut state, mut goal) = tokio::try_join!(State::fetch(&mut replica), State::fetch(&mut source))?;
+        if !state.errant(&goal).is_empty() {
+            // The replica may have been read last.
+            goal = State::fetch(&mut source).await?;
+        }
+        context.keep(&self.0.source, source);
         if let Err(failure) = require_gtids(&goal).and(require_gtids(&state)) {
             return Ok(Verified::Failed { reason: failure.reason });
         }
@@ -48,9 +52,11 @@ impl TryAction for CatchUp {
         loop {
             let missing = goal.executed.missing_from(&state.executed, "").count();
             if missing == 0 {
+                context.keep(&self.0.url, replica);
                 return Ok(Verified::yes("it has applied every transaction that the source had"));
             }
             if Instant::now() >= give_up {
+                context.keep(&self.0.url, replica);
                 let problem = state.channel().map_or_else(|| Some(state.describe()), |channel| channel.problem());
                 let reason = problem.map(|problem| format!(": {problem}")).unwrap_or_default();
                 return Ok(Verified::NotYet { evidence: format!("it is {missing} transactions behind{reason}") });

@@ -3,9 +3,9 @@
 use serde_json::{Value, json};
 
 use crate::mysql::actions::readiness::Check;
-use crate::mysql::client::{Session, connect};
+use crate::mysql::client::{Flavor, Session, resume};
 use crate::mysql::server::events::Events;
-use crate::mysql::server::layout::fetch_unmanaged;
+use crate::mysql::server::layout::fetch_unmanaged_with;
 use crate::mysql::server::privileges::{self, Need};
 use crate::mysql::server::state::State;
 use crate::mysql::server::{epoch, read_only};
@@ -24,8 +24,9 @@ pub(crate) struct Fence(pub(crate) MysqlFence);
 
 impl Fence {
     async fn connect(&self, context: &ActionContext) -> Result<(Session, State), Failure> {
-        let mut session = connect(context, &self.0.url, self.0.ca_file.as_deref()).await?;
-        let state = fetch_unmanaged(&mut session).await?;
+        let mut session = resume(context, &self.0.url, self.0.ca_file.as_deref()).await?;
+        let next: &[&str] = if session.flavor == Flavor::Mariadb { &[read_only::MARIADB_SET_BY_SQL] } else { &[] };
+        let state = fetch_unmanaged_with(&mut session, next).await?;
         Ok((session, state))
     }
 }
@@ -57,6 +58,7 @@ impl TryAction for Fence {
             return Ok(Observed::Done { evidence });
         }
         epoch::check(context, &mut session).await?;
+        context.keep(&self.0.url, session);
         Ok(Observed::NotDone { evidence, before: json!({ "writable": state.is_writable() }) })
     }
 
@@ -64,6 +66,7 @@ impl TryAction for Fence {
         let (mut session, state) = self.connect(context).await?;
         epoch::check(context, &mut session).await?;
         read_only::set(context, &mut session, &state).await?;
+        context.keep(&self.0.url, session);
         Ok(Applied::Accepted { evidence: "it was made read-only".into() })
     }
 
@@ -73,6 +76,7 @@ impl TryAction for Fence {
             return Ok(Verified::Lost { reason: state.describe() });
         }
         let problem = read_only::restart_problem(&mut session, &state, self.0.starts_read_only).await?;
+        context.keep(&self.0.url, session);
         let note = problem.map(|problem| format!("; {problem}"));
         Ok(Verified::yes(format!("it refuses writes{}", note.unwrap_or_default())))
     }

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use crate::mysql::actions::readiness::Check;
-use crate::mysql::client::{Session, connect, connect_by};
+use crate::mysql::client::{Session, connect_by, resume};
 use crate::mysql::rebuild;
 use crate::mysql::server::events::{Events, Schedule};
-use crate::mysql::server::layout::{fetch_unmanaged, replica_problem, require_gtids};
+use crate::mysql::server::layout::{fetch_unmanaged_with, replica_problem, require_gtids};
 use crate::mysql::server::state::{Channel, SEMI_SYNC_SOURCE, State};
 use crate::mysql::server::{epoch, read_only, relay_log};
 use crate::mysql::settings::MysqlPromote;
@@ -17,6 +17,7 @@ use crate::sdk::action::last_known;
 use crate::sdk::action::parameters::display_url;
 use crate::sdk::clients::Clients;
 use crate::sdk::failure::{Failure, one_line};
+use crate::sdk::prober::distance::{self, Allowance, MAX_ALLOWANCE};
 use crate::sdk::readiness::database::{Question, ask};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
@@ -32,17 +33,18 @@ pub(crate) struct Promote {
 }
 
 impl Promote {
-    async fn connect(&self, context: &ActionContext) -> Result<(Session, State), Failure> {
-        let mut session = connect(context, &self.params.url, self.params.ca_file.as_deref()).await?;
-        let state = fetch_unmanaged(&mut session).await?;
+    async fn connect(&self, context: &ActionContext, next: &[&str]) -> Result<(Session, State), Failure> {
+        let mut session = resume(context, &self.params.url, self.params.ca_file.as_deref()).await?;
+        let state = fetch_unmanaged_with(&mut session, next).await?;
         Ok((session, state))
     }
 
     /// Reads the server `source`, if that responds within `patience`. A promotion does not need it to.
     async fn connect_source(&self, patience: Duration) -> Option<(Session, State)> {
-        let deadline = Instant::now() + patience;
-        let mut session =
-            connect_by(deadline, self.params.source.as_ref()?, self.params.ca_file.as_deref()).await.ok()?;
+        let (deadline, ca_file) = (Instant::now() + patience, self.params.ca_file.as_deref());
+        let login = connect_by(deadline + MAX_ALLOWANCE, self.params.source.as_ref()?, ca_file);
+        let mut session = Allowance::start().scope(distance::timeout_at(deadline, login)).await.ok()?.ok()?;
+        session.deadline = Instant::now() + patience;
         let state = State::fetch(&mut session).await.ok()?;
         Some((session, state))
     }
@@ -135,7 +137,7 @@ impl TryAction for Promote {
 
     async fn try_ready(&self, ready: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let subject = ready.subject.as_str();
-        let connected = self.connect(&ready.context).await;
+        let connected = self.connect(&ready.context, &[]).await;
         let (mut session, state) = connected.map_err(|failure| finding_from_failure(subject, failure))?;
         let mut primary = self.connect_source(ready.context.remaining() / 2).await;
         let problem = replica_problem(&state).or_else(|| source_problem(&state, &primary.as_ref()?.1));
@@ -158,17 +160,18 @@ impl TryAction for Promote {
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
-        let (mut session, state) = self.connect(context).await?;
+        let (mut session, state) = self.connect(context, &[epoch::QUERY]).await?;
         if state.channel().is_none() && state.is_writable() && !self.has_events_to_resume(context, &mut session).await {
             return Ok(Observed::Done { evidence: state.describe() });
         }
         check_promotable(&mut session, &state).await?;
         epoch::check(context, &mut session).await?;
+        context.keep(&self.params.url, session);
         Ok(Observed::NotDone { evidence: state.describe(), before: Value::Null })
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        let (mut session, state) = self.connect(context).await?;
+        let (mut session, state) = self.connect(context, &[epoch::QUERY]).await?;
         check_promotable(&mut session, &state).await?;
         epoch::check(context, &mut session).await?;
         let mut notes = String::new();
@@ -183,12 +186,13 @@ impl TryAction for Promote {
             notes += "; semi-synchronous replication was turned off, because no replica is connected";
         }
         if state.channel().is_some() {
-            relay_log::apply_and_stop(context, &mut session).await?;
+            relay_log::apply_and_stop(context, &mut session, state.clone()).await?;
             // The relay log may have held a newer promotion.
             epoch::check(context, &mut session).await?;
-            session.execute(context, "RESET REPLICA ALL").await?;
+            read_only::detach_and_lift(context, &mut session, &state).await?;
+        } else {
+            read_only::lift(context, &mut session, &state).await?;
         }
-        read_only::lift(context, &mut session, &state).await?;
         match epoch::record(context, &mut session).await {
             Err(denied @ ActionError::Denied(_)) => return Err(denied),
             Err(error) => notes += &format!("; the epoch was not stored: {error}"),
@@ -197,7 +201,7 @@ impl TryAction for Promote {
         match self.resume_events(context, &mut session).await {
             Err(denied @ ActionError::Denied(_)) => return Err(denied),
             Err(error) => notes += &format!("; its events were not enabled: {error}"),
-            Ok(()) => {}
+            Ok(()) => context.keep(&self.params.url, session),
         }
         if state.channel().is_none() {
             return Ok(Applied::Accepted { evidence: format!("it was made writable{notes}") });
@@ -209,7 +213,7 @@ impl TryAction for Promote {
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        let (mut session, state) = self.connect(context).await?;
+        let (mut session, state) = self.connect(context, &[]).await?;
         if state.channel().is_some() {
             return Ok(Verified::NotYet { evidence: state.describe() });
         }

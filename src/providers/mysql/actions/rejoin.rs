@@ -124,7 +124,8 @@ impl Rejoin {
         if pair.own.channel().is_some() && pair.own.channel_from(&pair.primary).is_none() {
             // The relay log may be the last copy of transactions of a lost primary.
             let has_surplus = !pair.own.backlog().missing_from(&pair.primary.executed, "").is_empty();
-            match relay_log::apply_and_stop(context, &mut pair.server).await {
+            let current = State::fetch(&mut pair.server).await?;
+            match relay_log::apply_and_stop(context, &mut pair.server, current).await {
                 Err(ActionError::NotSent(failure))
                     if failure.kind == FailureKind::Refused && (!has_surplus || self.params.discard) => {}
                 result => result?,

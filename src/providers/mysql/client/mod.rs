@@ -17,7 +17,9 @@ use mysql_async::{ClientIdentity, Conn, OptsBuilder, SslOpts};
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
 use crate::sdk::config::SecretText;
 use crate::sdk::failure::Failure;
+use crate::sdk::net::dial::KEEPALIVE_INTERVAL;
 use crate::sdk::net::resolver::{LOOKUP_TIMEOUT, Resolver};
+use crate::sdk::prober::distance;
 use crate::sdk::traits::{ActionContext, ActionResult};
 use address::{Address, SslMode};
 use error::ClientError;
@@ -57,7 +59,15 @@ pub(crate) struct Session {
     pub(crate) ip: IpAddr,
     /// The time by which every statement must end.
     pub(crate) deadline: Instant,
+    /// The results of the queries that the last message has carried ahead of their use.
+    prefetched: Vec<(String, Result<Tables, ClientError>)>,
 }
+
+/// The rows of each statement of a query.
+type Tables = Vec<Vec<Row>>;
+
+/// The column of the statement that separates the queries of one message.
+const SEPARATOR: &str = "failoverd_next_query";
 
 /// Connects for one phase of an action.
 ///
@@ -69,6 +79,18 @@ pub(crate) async fn connect(
     ca_file: Option<&Path>,
 ) -> Result<Session, Failure> {
     connect_by(call_deadline(context, Duration::MAX), url, ca_file).await
+}
+
+/// Returns the session that the run has kept with this server, or else a new one.
+pub(crate) async fn resume(
+    context: &ActionContext,
+    url: &SecretText,
+    ca_file: Option<&Path>,
+) -> Result<Session, Failure> {
+    let Some(mut session) = context.take_kept::<Session>(url) else { return connect(context, url, ca_file).await };
+    session.deadline = call_deadline(context, Duration::MAX);
+    session.prefetched.clear();
+    Ok(session)
 }
 
 /// Like [`connect`], for statements that must end by `deadline`.
@@ -132,16 +154,17 @@ impl Session {
         if !delay.is_zero() {
             tokio::time::sleep(delay).await;
         }
-        let mut result = Conn::new(driver_options(&address, ip)).await.map_err(ClientError::from);
+        let mut result = distance::exchanges(Conn::new(driver_options(&address, ip))).await.map_err(ClientError::from);
         if address.ssl_mode == SslMode::Preferred && matches!(result, Err(ClientError::NoTls)) {
             address.ssl_mode = SslMode::Disabled;
-            result = Conn::new(driver_options(&address, ip)).await.map_err(ClientError::from);
+            result = distance::exchanges(Conn::new(driver_options(&address, ip))).await.map_err(ClientError::from);
         }
         let connection = result.map_err(|error| match error {
             ClientError::Io(source) => ClientError::Connect { address: SocketAddr::new(ip, address.port), source },
             other => other,
         })?;
-        let mut session = Self { connection: Some(connection), flavor: Flavor::Mysql, address, ip, deadline };
+        let mut session =
+            Self { connection: Some(connection), flavor: Flavor::Mysql, address, ip, deadline, prefetched: Vec::new() };
         if session.query(SESSION_SETUP).await?.iter().any(|row| row.text("version").contains("MariaDB")) {
             session.flavor = Flavor::Mariadb;
         }
@@ -160,13 +183,32 @@ impl Session {
 
     /// Like [`Self::query`], but returns the rows of each statement.
     pub(crate) async fn query_all(&mut self, sql: &str) -> Result<Vec<Vec<Row>>, ClientError> {
-        self.run(sql, self.read_deadline()).await
+        match self.prefetched.iter().position(|(query, _)| query == sql) {
+            Some(index) => self.prefetched.remove(index).1,
+            None => self.run(sql, &[], self.read_deadline()).await,
+        }
+    }
+
+    /// Sends queries in one message, since the protocol has no pipelining. Until another message is sent, the first use of
+    /// each needs no round trip. The server stops at an error, so a query that may fail belongs at the end.
+    pub(crate) async fn prefetch(&mut self, queries: &[&str]) -> Result<(), ClientError> {
+        self.run("SELECT 1", queries, self.read_deadline()).await.map(drop)
     }
 
     /// Runs statements that change the server, for as long as the phase has time.
     pub(crate) async fn execute(&mut self, context: &ActionContext, sql: &str) -> ActionResult<()> {
+        self.execute_and_prefetch(context, sql, &[]).await
+    }
+
+    /// Like [`Self::execute`] and then [`Self::prefetch`], in one round trip.
+    pub(crate) async fn execute_and_prefetch(
+        &mut self,
+        context: &ActionContext,
+        sql: &str,
+        queries: &[&str],
+    ) -> ActionResult<()> {
         let deadline = self.deadline;
-        let write = async move { self.run(sql, deadline).await.map(drop).map_err(Failure::from) };
+        let write = async move { self.run(sql, queries, deadline).await.map(drop).map_err(Failure::from) };
         let write = context.acquire_permit()?.send(write);
         Ok(write.await?)
     }
@@ -196,22 +238,51 @@ impl Session {
         self.deadline.min(Instant::now() + READ_TIMEOUT)
     }
 
-    async fn run(&mut self, sql: &str, deadline: Instant) -> Result<Vec<Vec<Row>>, ClientError> {
+    /// Returns the result of `sql`, and keeps those of the `queries` that follow it.
+    async fn run(&mut self, sql: &str, queries: &[&str], deadline: Instant) -> Result<Tables, ClientError> {
+        self.prefetched.clear();
+        let (message, mut tables) =
+            ([&[sql], queries].concat().join(&format!("; SELECT 1 AS {SEPARATOR}; ")), Vec::new());
+        let outcome = self.exchange(&message, &mut tables, deadline).await;
+        distance::record_answer();
+        let is_separator = |rows: &Vec<Row>| rows.first().is_some_and(|row| row.is_on(SEPARATOR));
+        let mut results = Vec::new();
+        let mut current = Vec::new();
+        for rows in tables {
+            if is_separator(&rows) {
+                results.push(Ok(std::mem::take(&mut current)));
+            } else {
+                current.push(rows);
+            }
+        }
+        match outcome {
+            Ok(()) => results.push(Ok(current)),
+            Err(error @ ClientError::Server { .. }) => results.push(Err(error)),
+            Err(error) => return Err(error),
+        }
+        let first = results.remove(0);
+        self.prefetched = queries.iter().map(ToString::to_string).zip(results).collect();
+        first
+    }
+
+    /// Adds the rows of each statement to `tables`, up to the first error.
+    async fn exchange(&mut self, sql: &str, tables: &mut Tables, deadline: Instant) -> Result<(), ClientError> {
         let connection = self.connection()?;
         let read = async {
-            let (mut result, mut tables) = (connection.query_iter(sql).await?, Vec::new());
+            let mut result = connection.query_iter(sql).await?;
             loop {
-                let mut rows = Vec::new();
+                // The driver may report the error of the next statement in place of the end of these rows.
+                let index = tables.len();
+                tables.push(Vec::new());
                 while let Some(row) = result.next().await? {
-                    if rows.len() < MAX_ROWS {
-                        rows.push(Row::from_driver(&row));
+                    if tables[index].len() < MAX_ROWS {
+                        tables[index].push(Row::from_driver(&row));
                     }
                 }
-                tables.push(rows);
                 if result.is_empty() {
                     // This reports the error of a last statement.
                     result.drop_result().await?;
-                    return Ok::<_, ClientError>(tables);
+                    return Ok::<_, ClientError>(());
                 }
             }
         };
@@ -245,7 +316,7 @@ fn driver_options(address: &Address, ip: IpAddr) -> OptsBuilder {
         .ip_or_hostname(address.host.clone())
         .resolved_ips(Some(vec![ip]))
         .tcp_port(address.port)
-        .tcp_keepalive(Some(Duration::from_secs(30)))
+        .tcp_keepalive(Some(KEEPALIVE_INTERVAL))
         .user(Some(address.user.clone()))
         .pass(address.password.clone())
         .db_name(address.database.clone())

@@ -4,10 +4,11 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::time::{Duration, Instant};
 
 use tokio::fs;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter};
-use tokio::process::{Child, Command};
+use tokio::process::Command;
 
 use crate::mysql::client::address::SslMode;
 use crate::mysql::client::row::Row;
@@ -16,13 +17,16 @@ use crate::mysql::server::events::{self, Events};
 use crate::mysql::server::gtid::Gtids;
 use crate::sdk::action::progress;
 use crate::sdk::failure::{Failure, one_line};
-use crate::sdk::host::process::{DEFAULT_PATH, isolated_command};
+use crate::sdk::host::process::{Capture, DEFAULT_PATH, Retain, Running, Termination, isolated_command};
 use crate::sdk::rejoin::room::RESERVE_BYTES;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
 
 const DUMP: &str = "mariadb-dump";
 const CLIENT: &str = "mariadb";
-const DUMP_OPTIONS: [&str; 10] = [
+const DUMP_OPTIONS: [&str; 12] = [
+    // Each statement costs the loader a round trip, and these would add four for each table.
+    "--skip-add-locks",
+    "--skip-disable-keys",
     "--all-databases",
     "--single-transaction",
     "--routines",
@@ -49,7 +53,11 @@ pub(super) const INCOMPLETE_MARKER: &str = "failoverd_incomplete_copy";
 const PROGRESS_MIB: u64 = 8;
 /// A longer line is passed on in pieces.
 const CHUNK_BYTES: u64 = 1 << 20;
-const MAX_STDERR_BYTES: u64 = 64 << 10;
+const MAX_STDERR_BYTES: usize = 64 << 10;
+/// The programs have no option for keepalives, and the system's take two hours to find a broken line.
+const MAX_SILENCE: Duration = Duration::from_mins(5);
+/// The step's own timeout usually comes first.
+const MAX_RUN_TIME: Duration = Duration::from_hours(7 * 24);
 
 fn find_program(name: &str) -> Result<PathBuf, Failure> {
     let path = std::env::var_os("PATH").unwrap_or_else(|| DEFAULT_PATH.into());
@@ -101,33 +109,39 @@ fn command(name: &str, session: &Session) -> Result<Command, Failure> {
         command.args([format!("--ssl-cert={}", certificate.display()), format!("--ssl-key={}", key.display())]);
     }
     command.envs(address.password.iter().map(|password| ("MYSQL_PWD", password)));
-    command.stdin(Stdio::null()).kill_on_drop(true);
+    command.stdin(Stdio::null());
     Ok(command)
 }
 
 /// Waits for a program, and fails with its error message. Its other output may quote data.
-async fn finish(mut child: Child, name: &str) -> io::Result<()> {
-    let mut output = Vec::new();
-    if let Some(stderr) = child.stderr.take() {
-        stderr.take(MAX_STDERR_BYTES).read_to_end(&mut output).await?;
+async fn finish(program: Running<'_>, name: &str) -> io::Result<()> {
+    let capture = Capture { limit: MAX_STDERR_BYTES, keep: Retain::End };
+    let output = program.finish(capture, Instant::now() + MAX_RUN_TIME).await.map_err(io::Error::other)?;
+    let errors = output.err.text();
+    let reason = errors.lines().rfind(|line| line.starts_with("ERROR") || line.starts_with(name)).unwrap_or_default();
+    match output.ending {
+        Termination::Code(0) => Ok(()),
+        Termination::Code(code) => Err(io::Error::other(format!("{name} failed (exit status: {code}): {reason}"))),
+        Termination::Signal(_) | Termination::Killed => Err(io::Error::other(format!("{name} was killed"))),
     }
-    let status = child.wait().await?;
-    let output = String::from_utf8_lossy(&output);
-    let reason = output.lines().rfind(|line| line.starts_with("ERROR") || line.starts_with(name)).unwrap_or_default();
-    if status.success() { Ok(()) } else { Err(io::Error::other(format!("{name} failed ({status}): {reason}"))) }
+}
+
+async fn unless_silent<T>(transfer: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    let silent = |_| io::Error::new(io::ErrorKind::TimedOut, "no data has moved for five minutes");
+    tokio::time::timeout(MAX_SILENCE, transfer).await.map_err(silent)?
 }
 
 /// Runs `mariadb-dump` into `sink`, and returns the position of its snapshot. `disk` is the directory that must keep
 /// free space.
 async fn dump(mut command: Command, sink: &mut (impl AsyncWrite + Unpin), disk: Option<&Path>) -> io::Result<Gtids> {
-    let mut child = command.args(DUMP_OPTIONS).spawn()?;
-    let mut reader = BufReader::new(child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?);
+    let mut program = Running::start(command.args(DUMP_OPTIONS))?;
+    let mut reader = BufReader::new(program.child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?);
     let transfer = async move {
         let (mut line, mut position, mut unchecked) = (Vec::new(), None, CHUNK_BYTES);
         let mut is_line_start = true;
         let (mut total, mut report_at) = (0_u64, 0);
         let phase = if disk.is_some() { "saving its data" } else { "copying the source" };
-        while (&mut reader).take(CHUNK_BYTES).read_until(b'\n', &mut line).await? > 0 {
+        while unless_silent((&mut reader).take(CHUNK_BYTES).read_until(b'\n', &mut line)).await? > 0 {
             if let Some(rest) = line.strip_prefix(POSITION_PREFIX)
                 && is_line_start
             {
@@ -144,7 +158,7 @@ async fn dump(mut command: Command, sink: &mut (impl AsyncWrite + Unpin), disk: 
                 }
                 unchecked = 0;
             }
-            sink.write_all(&line).await?;
+            unless_silent(sink.write_all(&line)).await?;
             total += line.len() as u64;
             let mebibytes = total >> 20;
             if mebibytes >= report_at {
@@ -157,7 +171,7 @@ async fn dump(mut command: Command, sink: &mut (impl AsyncWrite + Unpin), disk: 
         sink.flush().await?;
         Ok::<_, io::Error>(position)
     };
-    let (position, ()) = tokio::try_join!(transfer, finish(child, DUMP))?;
+    let (position, ()) = tokio::try_join!(transfer, finish(program, DUMP))?;
     position.ok_or_else(|| io::Error::other("the dump states no GTID position"))
 }
 
@@ -220,7 +234,7 @@ async fn restore(context: &ActionContext, server: &mut Session, saved: fs::File)
     let input = saved.into_std().await.into();
     let mut loader = loader(server, input)?;
     clear(context, server).await?;
-    let load = context.acquire_permit()?.spend(async move { finish(loader.spawn()?, CLIENT).await });
+    let load = context.acquire_permit()?.spend(async move { finish(Running::start(&mut loader)?, CLIENT).await });
     let result: io::Result<()> = load.await;
     Ok(result.map_err(|error| Failure::refused(error.to_string()))?)
 }
@@ -250,12 +264,16 @@ pub(crate) async fn copy(
     }
     clear(context, server).await?;
     let load = async move {
-        let mut child = loader.spawn()?;
-        let mut input = BufWriter::new(child.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?);
+        let mut program = Running::start(&mut loader)?;
+        let mut input = BufWriter::new(program.child.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?);
         // The loader ends when `input` is dropped. Its error explains a broken pipe.
-        let (position, loaded) =
-            tokio::join!(async move { dump(dumper, &mut input, None).await }, finish(child, CLIENT));
-        loaded.and(position)
+        let feed = async move {
+            match dump(dumper, &mut input, None).await {
+                Err(error) if error.kind() == io::ErrorKind::TimedOut => Err(error),
+                position => Ok(position),
+            }
+        };
+        tokio::try_join!(feed, finish(program, CLIENT))?.0
     };
     let load = context.acquire_permit()?.spend(load);
     let result: io::Result<Gtids> = load.await;

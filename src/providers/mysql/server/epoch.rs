@@ -8,12 +8,14 @@ use crate::mysql::client::{Flavor, Session};
 use crate::sdk::traits::{ActionContext, ActionResult};
 use kernel::model::Epoch;
 
+/// The query of [`read`]. It fails on a server that was never promoted.
+pub(crate) const QUERY: &str = "SELECT epoch FROM failoverd.epoch";
 const CREATE_TABLE: &str = "CREATE DATABASE IF NOT EXISTS failoverd; CREATE TABLE IF NOT EXISTS failoverd.epoch \
     (id TINYINT PRIMARY KEY, epoch BIGINT UNSIGNED NOT NULL) ENGINE = InnoDB; ";
 
 /// Returns the stored epoch, or `None` if there is none or the user may not read it.
 pub(crate) async fn read(session: &mut Session) -> Result<Option<u64>, ClientError> {
-    match session.query("SELECT epoch FROM failoverd.epoch").await {
+    match session.query(QUERY).await {
         Ok(rows) => Ok(rows.first().map(|row| row.number("epoch"))),
         Err(ClientError::Server { code: 1044 | 1049 | 1142 | 1146, .. }) => Ok(None),
         Err(error) => Err(error),

@@ -20,6 +20,7 @@ const QUERY: &str = "SELECT @@global.event_scheduler AS scheduler, UNIX_TIMESTAM
     FLOOR(UNIX_TIMESTAMP(LAST_ALTERED)) AS altered, \
     CONVERT_TZ(EXECUTE_AT, TIME_ZONE, @@session.time_zone) <= NOW() AS is_past FROM information_schema.EVENTS";
 
+pub(super) const SCHEDULER_QUERY: &str = "SELECT @@global.event_scheduler";
 /// `ER_EVENTS_DB_ERROR`: the server has started without its events, so none runs.
 const SCHEDULER_DISABLED: u16 = 1577;
 
@@ -183,7 +184,7 @@ impl Events {
 }
 
 pub(crate) async fn is_scheduler_on(session: &mut Session) -> Result<bool, Failure> {
-    Ok(session.query("SELECT @@global.event_scheduler").await?.iter().any(|row| row.first() == "ON"))
+    Ok(session.query(SCHEDULER_QUERY).await?.iter().any(|row| row.first() == "ON"))
 }
 
 async fn execute_unlogged(context: &ActionContext, session: &mut Session, statements: Vec<String>) -> ActionResult<()> {

@@ -8,6 +8,12 @@ const METADATA_QUERY: &str = "SHOW DATABASES LIKE 'mysql_innodb_cluster_metadata
 
 /// Reads the state of a server, and refuses one that a manager controls or that has several sources.
 pub(crate) async fn fetch_unmanaged(session: &mut Session) -> Result<State, Failure> {
+    fetch_unmanaged_with(session, &[]).await
+}
+
+/// Like [`fetch_unmanaged`], and prefetches the queries that the caller makes `next`.
+pub(crate) async fn fetch_unmanaged_with(session: &mut Session, next: &[&str]) -> Result<State, Failure> {
+    session.prefetch(&[&[State::query(session.flavor).as_str(), METADATA_QUERY], next].concat()).await?;
     let state = State::fetch(session).await?;
     let mut manager = state.manager();
     if manager.is_none() && state.flavor == Flavor::Mysql && !session.query(METADATA_QUERY).await?.is_empty() {

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use super::events::Events;
+use super::events::{Events, SCHEDULER_QUERY};
 use super::state::{SEMI_SYNC_SOURCE, State};
 use crate::mysql::client::error::ClientError;
 use crate::mysql::client::row::Row;
@@ -22,7 +22,7 @@ const EVENT_COMMANDS: &[&str] = &["Connect"];
 /// Select the switches that were not set by the server's options.
 const MYSQL_SET_BY_SQL: &str = "SELECT VARIABLE_NAME FROM performance_schema.variables_info \
     WHERE VARIABLE_NAME IN ('read_only', 'super_read_only') AND VARIABLE_SOURCE IN ('DYNAMIC', 'PERSISTED')";
-const MARIADB_SET_BY_SQL: &str = "SELECT LOWER(VARIABLE_NAME) FROM information_schema.SYSTEM_VARIABLES \
+pub(crate) const MARIADB_SET_BY_SQL: &str = "SELECT LOWER(VARIABLE_NAME) FROM information_schema.SYSTEM_VARIABLES \
     WHERE VARIABLE_NAME = 'READ_ONLY' AND GLOBAL_VALUE_ORIGIN = 'SQL'";
 /// The session has ended meanwhile, or is that of a system account.
 const CANNOT_KILL: [Option<&str>; 2] = [Some("1094"), Some("1095")];
@@ -40,14 +40,16 @@ pub(crate) async fn set(context: &ActionContext, session: &mut Session, state: &
     let mut semi_sync_variable = None;
     // Unlike PERSIST, GLOBAL holds no lock that the second connection needs.
     let variable = if state.flavor == Flavor::Mysql { "super_read_only" } else { "read_only" };
-    let sql = format!("SET GLOBAL {variable} = 1");
+    let (sql, persist) = (format!("SET GLOBAL {variable} = 1"), statements(state, true));
+    // It goes in the same message, but has a result of its own: its failure leaves the server fenced.
+    let next = [persist.as_str(), SCHEDULER_QUERY];
     let unblock = async {
         tokio::time::sleep(GRACE).await;
         let mut helper = Session::open(&address, &[ip], deadline).await?;
         end_sessions(context, &mut helper, id, &mut semi_sync_variable).await
     };
     let mut result = tokio::select! {
-        result = session.execute(context, &sql) => result,
+        result = session.execute_and_prefetch(context, &sql, &next) => result,
         Err(error) = unblock => Err(ActionError::after_write(error)),
     };
     if let Some(variable) = semi_sync_variable {
@@ -56,7 +58,7 @@ pub(crate) async fn set(context: &ActionContext, session: &mut Session, state: &
         result = result.and(helper.execute(context, &format!("SET GLOBAL {variable} = 1")).await);
     }
     result?;
-    session.execute(context, &statements(state, true)).await?;
+    session.query(&persist).await?;
     if let Some(events) = Events::passing_the_fence(session).await? {
         events.suspend(context, session).await?;
         kill_by_command(context, session, EVENT_COMMANDS, id).await?;
@@ -148,6 +150,11 @@ pub(crate) async fn restart_problem(
         }
     };
     Ok(Some(format!("the fence will not survive a restart of the server: {remedy}")))
+}
+
+/// Makes a stopped replica forget its source, and then take writes.
+pub(crate) async fn detach_and_lift(context: &ActionContext, session: &mut Session, state: &State) -> ActionResult<()> {
+    session.execute(context, &format!("RESET REPLICA ALL; {}", statements(state, false))).await
 }
 
 /// Makes the server writable.

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use super::epoch;
 use super::state::State;
 use crate::mysql::client::{Flavor, Session, quote};
 use crate::sdk::failure::Failure;
@@ -13,16 +14,16 @@ const MARGIN: Duration = Duration::from_millis(500);
 
 /// Applies the relay log and stops both threads. The receiver runs until the backlog is applied, so the replica stays
 /// intact if that fails.
-pub(crate) async fn apply_and_stop(context: &ActionContext, session: &mut Session) -> ActionResult<()> {
-    apply(context, session).await?;
-    session.execute(context, "STOP REPLICA IO_THREAD").await?;
-    apply(context, session).await?;
-    session.execute(context, "STOP REPLICA").await
+pub(crate) async fn apply_and_stop(context: &ActionContext, session: &mut Session, state: State) -> ActionResult<()> {
+    apply(context, session, state).await?;
+    session.execute_and_prefetch(context, "STOP REPLICA IO_THREAD", &[&State::query(session.flavor)]).await?;
+    let state = State::fetch(session).await?;
+    apply(context, session, state).await?;
+    session.execute_and_prefetch(context, "STOP REPLICA", &[epoch::QUERY]).await
 }
 
-/// Waits until the transactions that the relay log has now are applied.
-async fn apply(context: &ActionContext, session: &mut Session) -> ActionResult<()> {
-    let mut state = State::fetch(session).await?;
+/// Waits until the transactions that the relay log has in this `state` are applied.
+async fn apply(context: &ActionContext, session: &mut Session, mut state: State) -> ActionResult<()> {
     let Some(channel) = state.channel().cloned() else { return Ok(()) };
     if !channel.is_applying() && (!state.backlog().is_empty() || !channel.uses_gtids()) {
         if state.flavor == Flavor::Mariadb && !channel.is_receiver_started() {

@@ -47,10 +47,15 @@ pub(crate) struct Channel {
 }
 
 impl State {
+    /// Returns the query of [`Self::fetch`].
+    pub(crate) fn query(flavor: Flavor) -> String {
+        let first = if flavor == Flavor::Mysql { MYSQL_QUERY } else { MARIADB_QUERY };
+        format!("{first}; {SETTINGS_QUERY}")
+    }
+
     /// Reads the state.
     pub(crate) async fn fetch(session: &mut Session) -> Result<Self, ClientError> {
-        let first = if session.flavor == Flavor::Mysql { MYSQL_QUERY } else { MARIADB_QUERY };
-        let tables = session.query_all(&format!("{first}; {SETTINGS_QUERY}")).await?;
+        let tables = session.query_all(&Self::query(session.flavor)).await?;
         let state = match &tables[..] {
             [channels, gtids, variables, status] => gtids.first().and_then(|gtids| {
                 Self::parse(session.flavor, channels, gtids, Row::from_pairs(variables), Row::from_pairs(status))

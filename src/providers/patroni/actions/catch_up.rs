@@ -8,6 +8,7 @@ use serde_json::Value;
 use crate::patroni::client::Client;
 use crate::patroni::settings::PatroniCatchUp;
 use crate::postgres::client::{Session, parse_count};
+use crate::postgres::replication::checkpoint::shorten_restart;
 use crate::postgres::reprotect::catch_up::wait_for_standby;
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only};
 use crate::sdk::clients::{Clients, Failure};
@@ -80,7 +81,11 @@ impl TryAction for CatchUp {
         let leader = self.standby.connect_leader(&standby, deadline).await?;
         if !source.config.is_standby() {
             let primary = self.source.connect_leader(&source, deadline).await?;
-            return Ok(wait_for_standby(&leader, &primary, deadline).await?);
+            let verified = wait_for_standby(&leader, &primary, deadline).await?;
+            if matches!(verified, Verified::Yes { .. }) {
+                shorten_restart(context, &primary).await?;
+            }
+            return Ok(verified);
         }
         if source.leader().is_none() {
             return Ok(Verified::NotYet { evidence: "the source has no leader yet".into() });

@@ -20,7 +20,7 @@ use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext,
 use kernel::model::{Applied, Finding, Observed, Verified};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-const PREPARATION_TIMEOUT: Duration = Duration::from_secs(3);
+const PREPARATION_TIMEOUT: Duration = Duration::from_secs(5);
 const NOT_LOADED: &str = "the leader has not loaded default_transaction_read_only; is it overridden in the member's \
                           own configuration, or by ALTER SYSTEM?";
 
@@ -99,7 +99,7 @@ impl Fence {
         if !state.is_fenced() {
             return Ok(Progress::Open(state.describe()));
         }
-        let rejection = prove_write_rejected(session, deadline).await?;
+        let rejection = prove_write_rejected(&session, deadline).await?;
         Ok(Progress::Fenced(format!("member {} refused a write: {rejection}; it holds for all members", leader.name)))
     }
 

@@ -7,13 +7,14 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::postgres::client::{Session, connect, parse_count};
-use crate::postgres::manager::{RoleChange, check_if_reachable, check_unmanaged};
-use crate::postgres::replication::questions::{ServerCheck, check_slots};
+use crate::postgres::client::{Session, parse_count, resume};
+use crate::postgres::manager::{RoleChange, check_unmanaged};
+use crate::postgres::replication::questions::{ServerCheck, check_slots, check_synchronized_slots};
 use crate::postgres::replication::synchronous::{FENCE_NAME, StandbyNames};
 use crate::postgres::{PostgresFence, alter_system, epoch};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Failure, FailureKind};
+use crate::sdk::config::SecretText;
 use crate::sdk::readiness::database::{Question, ask};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{Action, ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
@@ -23,10 +24,15 @@ use kernel::model::{Applied, Finding, Observed, Verified};
 const READ_ONLY_SQL_TRANSACTION: &str = "25006";
 
 /// Selects the client sessions that may still write. A session whose details are hidden counts as one. Patroni's own
-/// sessions write nothing.
+/// sessions write nothing, and neither does the one that tests the fence.
 const OLDER_SESSIONS: &str = "FROM pg_stat_activity WHERE pid <> pg_backend_pid() \
-     AND coalesce(application_name, '') !~ '^Patroni( heartbeat| restapi)?$' AND (backend_type IS NULL OR \
+     AND coalesce(application_name, '') !~ '^(Patroni( heartbeat| restapi)?|failoverd fence test)$' \
+    AND (backend_type IS NULL OR \
      (backend_type = 'client backend' AND (backend_start IS NULL OR backend_start < pg_conf_load_time())))";
+
+/// Selects whether the server has loaded the fence's setting. It does so before it has its sessions load it.
+const IS_READ_ONLY: &str = "SELECT setting = 'on' AND source IN ('configuration file', 'command line') \
+    FROM pg_settings WHERE name = 'default_transaction_read_only'";
 
 /// The writes that the strongest fence by SQL does not stop.
 const REMAINING_RISK: &str = "a client that asks for READ WRITE, and also turns synchronous_commit off or cancels its \
@@ -50,20 +56,23 @@ pub(crate) struct FenceState {
 }
 
 impl FenceState {
-    /// Reads the state of a primary. Use a new session, because an existing one retains its old setting.
+    /// Reads the state of a primary. It takes one round trip.
     pub(crate) async fn fetch(session: &Session, deadline: Instant) -> Result<Self, Failure> {
-        if session.is_in_recovery(deadline).await? {
+        let count_sessions = format!("SELECT count(*)::text {OLDER_SESSIONS}");
+        let (in_recovery, no_overrides, read_only, sessions, prepared) = tokio::join!(
+            session.is_in_recovery(deadline),
+            check_no_overrides(session, deadline),
+            session.query_value(IS_READ_ONLY, deadline),
+            session.query_count(&count_sessions, deadline),
+            session.query_count("SELECT count(*)::text FROM pg_prepared_xacts", deadline),
+        );
+        if in_recovery? {
             return Err(Failure::refused(
                 "in recovery: it is a standby and not the old primary, and fenced it would refuse writes after its promotion",
             ));
         }
-        check_no_overrides(session, deadline).await?;
-        let sql = "SELECT (setting = 'on' AND source IN ('configuration file', 'command line'))::text \
-                   FROM pg_settings WHERE name = 'default_transaction_read_only'";
-        let read_only = session.query_value(sql, deadline).await? == "true";
-        let sessions = session.query_count(&format!("SELECT count(*)::text {OLDER_SESSIONS}"), deadline).await?;
-        let prepared = session.query_count("SELECT count(*)::text FROM pg_prepared_xacts", deadline).await?;
-        Ok(Self { read_only, older_sessions: sessions, prepared })
+        no_overrides?;
+        Ok(Self { read_only: read_only? == "t", older_sessions: sessions?, prepared: prepared? })
     }
 
     pub(crate) fn is_fenced(&self) -> bool {
@@ -101,12 +110,13 @@ async fn check_no_overrides(session: &Session, deadline: Instant) -> Result<(), 
 }
 
 /// Attempts a write and returns the server's rejection message.
-pub(crate) async fn prove_write_rejected(session: Session, deadline: Instant) -> Result<String, Failure> {
-    session.query("BEGIN", deadline).await?;
-    match session.query("CREATE TABLE failoverd_fence_proof ()", deadline).await {
+pub(crate) async fn prove_write_rejected(session: &Session, deadline: Instant) -> Result<String, Failure> {
+    let write = session.query("BEGIN; CREATE TABLE failoverd_fence_proof ()", deadline);
+    let (written, rolled_back) = tokio::join!(write, session.query("ROLLBACK", deadline));
+    match rolled_back.and(written) {
         Err(failure) if failure.code.as_deref() == Some(READ_ONLY_SQL_TRANSACTION) => Ok(failure.reason),
         Err(failure) => Err(failure),
-        // The transaction is never committed, because the session is dropped.
+
         Ok(_) => Err(Failure::retryable("a write was still accepted (and rolled back)")),
     }
 }
@@ -123,23 +133,33 @@ impl Fence {
         Self { params }
     }
 
-    /// Opens a new session for each check, because an existing one retains its old setting.
-    async fn connect(&self, deadline: Instant) -> Result<Session, Failure> {
-        let session = connect(&self.params.url, self.params.ca_file.as_deref(), deadline).await?;
+    /// Returns the run's session with the server, and refuses a server of another cluster.
+    async fn connect(&self, context: &ActionContext, deadline: Instant) -> Result<Session, Failure> {
+        let session = resume(context, self.url(), self.params.ca_file.as_deref(), deadline).await?;
         session.check_cluster(self.params.system_identifier.as_deref(), deadline).await?;
         Ok(session)
     }
 
     /// Like [`Self::connect`], and refuses a server whose manager can replace it.
-    async fn connect_unmanaged(&self, deadline: Instant) -> Result<Session, Failure> {
-        let session = self.connect(deadline).await?;
+    async fn connect_unmanaged(&self, context: &ActionContext, deadline: Instant) -> Result<Session, Failure> {
+        let session = self.connect(context, deadline).await?;
         check_unmanaged(&session, RoleChange::Fence, deadline).await?;
         Ok(session)
     }
 
+    pub(crate) fn url(&self) -> &SecretText {
+        &self.params.url
+    }
+
     /// Fails if the server answers and has a manager.
-    pub(crate) async fn check_no_manager(&self, deadline: Instant) -> Result<(), Failure> {
-        check_if_reachable(&self.params.url, self.params.ca_file.as_deref(), RoleChange::Fence, deadline).await
+    pub(crate) async fn check_no_manager(&self, context: &ActionContext, deadline: Instant) -> Result<(), Failure> {
+        let Ok(session) = self.connect(context, deadline).await else { return Ok(()) };
+        match check_unmanaged(&session, RoleChange::Fence, deadline).await {
+            Ok(()) => context.keep(self.url(), session),
+            Err(failure) if failure.kind == FailureKind::Denied => return Err(failure),
+            Err(_) => {}
+        }
+        Ok(())
     }
 
     pub(crate) fn allows_standby(&self) -> bool {
@@ -159,27 +179,34 @@ impl Fence {
 
     /// Returns the standby names if the fence still has to replace them.
     async fn names_to_fence(&self, session: &Session, deadline: Instant) -> Result<Option<StandbyNames>, Failure> {
-        if !self.holds_commits() || session.query_value("SHOW is_superuser", deadline).await? != "on" {
+        if !self.holds_commits() {
             return Ok(None);
         }
-        Ok(Some(StandbyNames::fetch(session, deadline).await?).filter(|names| !names.is_fenced()))
+        let (is_superuser, names) = tokio::try_join!(
+            session.query_value("SHOW is_superuser", deadline),
+            StandbyNames::fetch(session, deadline)
+        )?;
+        Ok((is_superuser == "on" && !names.is_fenced()).then_some(names))
     }
 
     /// Returns the findings about the server that hold with and without an agent.
-    pub(crate) async fn check_server(&self, subject: &str, questions: &[Question], deadline: Instant) -> Vec<Finding> {
-        let session = match self.connect(deadline).await {
+    pub(crate) async fn check_server(&self, ready: &ReadyContext, questions: &[Question]) -> Vec<Finding> {
+        let ReadyContext { context, subject, .. } = ready;
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let session = match self.connect(context, deadline).await {
             Ok(session) => session,
             Err(failure) => return vec![finding_from_failure(subject, failure)],
         };
         let mut findings = ask(&mut ServerCheck { session: &session, names: None, deadline }, subject, questions).await;
         findings.extend(check_slots(&session, subject, deadline).await);
+        findings.extend(check_synchronized_slots(&session, subject, deadline).await);
         findings
     }
 
     /// Writes the dirty pages while the server still takes writes, to shorten its restart.
     pub(crate) async fn checkpoint(&self, context: &ActionContext) -> ActionResult<()> {
         let deadline = call_deadline(context, READ_TIMEOUT.min(context.remaining() / 4));
-        let Ok(session) = self.connect(deadline).await else { return Ok(()) };
+        let Ok(session) = self.connect(context, deadline).await else { return Ok(()) };
         let permit = context.acquire_permit()?;
         let _best_effort = session.execute(permit, "CHECKPOINT", deadline).await;
         Ok(())
@@ -189,10 +216,11 @@ impl Fence {
     /// `changed` once anything may have been modified.
     async fn apply_fence(&self, context: &ActionContext, changed: &mut bool) -> ActionResult<(u64, String)> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let session = self.connect_unmanaged(deadline).await?;
+        let session = self.connect_unmanaged(context, deadline).await?;
         let state = FenceState::fetch(&session, deadline).await?;
         let guard = epoch::record(context, &session, deadline).await?;
         let names = self.names_to_fence(&session, deadline).await?;
+        let mut is_loaded = format!("({IS_READ_ONLY})");
         if !state.read_only || names.is_some() {
             let permit = context.acquire_permit()?;
             let set = session.execute(permit, "ALTER SYSTEM SET default_transaction_read_only = on", deadline).await;
@@ -200,37 +228,30 @@ impl Fence {
             set?;
             if let Some(names) = names {
                 names.set(context, &session, FENCE_NAME, deadline).await?;
+                is_loaded += &format!(" AND current_setting('synchronous_standby_names') = '{FENCE_NAME}'");
             }
             guard.call_guarded(context, &session, "pg_reload_conf()", deadline).await?;
         }
-        drop(session);
-        // If sessions were terminated before the reload took effect, clients would reconnect and write.
-        let session = self.wait_for_reload(deadline).await?;
         *changed = true;
-        let terminated = guard.call_guarded(context, &session, &termination_query(), deadline).await?;
-        Ok((parse_count(&terminated)?, guard.evidence_suffix()))
-    }
-
-    /// Returns a session that started after the server loaded the setting.
-    async fn wait_for_reload(&self, deadline: Instant) -> Result<Session, Failure> {
+        // If sessions were terminated before the reload took effect, clients would reconnect and write.
+        let terminate = format!("CASE WHEN {is_loaded} THEN ({})::text ELSE '' END", termination_query());
         loop {
-            let session = self.connect(deadline).await?;
-            if FenceState::fetch(&session, deadline).await?.read_only
-                && self.names_to_fence(&session, deadline).await?.is_none()
-            {
-                return Ok(session);
+            let terminated = guard.call_guarded(context, &session, &terminate, deadline).await?;
+            if !terminated.is_empty() {
+                context.keep(self.url(), session);
+                return Ok((parse_count(&terminated)?, guard.evidence_suffix()));
             }
             if Instant::now() + Duration::from_millis(100) >= deadline {
-                return Err(Failure::unknown("the server has not read its new setting in time"));
+                return Err(Failure::unknown("the server has not read its new setting in time").into());
             }
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }
 
     /// Removes the fence, however much of it was applied.
     async fn remove_fence(&self, context: &ActionContext) -> ActionResult<()> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let session = self.connect(deadline).await?;
+        let session = self.connect(context, deadline).await?;
         let guard = epoch::record(context, &session, deadline).await?;
         if self.holds_commits() {
             // An interrupted fence may have written the setting without loading it.
@@ -251,27 +272,25 @@ impl TryAction for Fence {
     async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let deadline = call_deadline(&context.context, READ_TIMEOUT);
         let to_finding = |failure| finding_from_failure(&context.subject, failure);
-        let session = self.connect_unmanaged(deadline).await.map_err(to_finding)?;
+        let session = self.connect_unmanaged(&context.context, deadline).await.map_err(to_finding)?;
         let alternative = "fence the server in another way; on Amazon RDS use rds.fence";
         alter_system::check(&session, "default_transaction_read_only", alternative, deadline)
             .await
             .map_err(to_finding)?;
         drop(session);
-        let observed = self.observe(&context.context).await;
-        let finding = Finding::from_observed(&context.subject, observed);
+        let observed = async { Finding::from_observed(&context.subject, self.observe(&context.context).await) };
         if !self.holds_commits() {
-            return Ok(vec![finding]);
+            return Ok(vec![observed.await]);
         }
-        let mut findings = vec![Question::FenceHolds.mark(finding).with("not stopped", REMAINING_RISK)];
-        findings.extend(
-            self.check_server(&context.subject, &[Question::FenceHolds, Question::RestartKeepsRole], deadline).await,
-        );
+        let (finding, mut findings) =
+            tokio::join!(observed, self.check_server(context, &[Question::FenceHolds, Question::RestartKeepsRole]));
+        findings.insert(0, Question::FenceHolds.mark(finding).with("not stopped", REMAINING_RISK));
         Ok(findings)
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let deadline = call_deadline(context, READ_TIMEOUT);
-        let session = self.connect_unmanaged(deadline).await?;
+        let session = self.connect_unmanaged(context, deadline).await?;
         if self.is_allowed_standby(&session, deadline).await? {
             return Ok(Observed::Done { evidence: STANDBY_EVIDENCE.into() });
         }
@@ -280,6 +299,7 @@ impl TryAction for Fence {
             return Ok(Observed::Done { evidence: state.describe() });
         }
         epoch::check(context, &session, deadline).await?;
+        context.keep(self.url(), session);
         Ok(Observed::NotDone { evidence: state.describe(), before: json!({ "read_only": state.read_only }) })
     }
 
@@ -297,16 +317,22 @@ impl TryAction for Fence {
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         let deadline = call_deadline(context, READ_TIMEOUT);
-        let session = self.connect(deadline).await?;
-        if self.is_allowed_standby(&session, deadline).await? {
+        let session = self.connect(context, deadline).await?;
+        let (is_standby, state, rejection) = tokio::join!(
+            self.is_allowed_standby(&session, deadline),
+            FenceState::fetch(&session, deadline),
+            prove_write_rejected(&session, deadline)
+        );
+        if is_standby? {
             return Ok(Verified::yes(STANDBY_EVIDENCE));
         }
-        let state = FenceState::fetch(&session, deadline).await?;
+        let state = state?;
         if !state.is_fenced() {
             return Ok(Verified::NotYet { evidence: state.describe() });
         }
-        let rejection = prove_write_rejected(session, deadline).await?;
-        Ok(Verified::yes(format!("a write was refused: {rejection}; {}", state.describe())))
+        let evidence = format!("a write was refused: {}; {}", rejection?, state.describe());
+        context.keep(self.url(), session);
+        Ok(Verified::yes(evidence))
     }
 
     async fn try_compensate(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {

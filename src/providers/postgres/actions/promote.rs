@@ -5,12 +5,13 @@ use std::time::Instant;
 use serde_json::Value;
 
 use crate::postgres::actions::verify_write;
-use crate::postgres::client::{Session, connect};
+use crate::postgres::client::{Session, resume};
+use crate::postgres::epoch::StoredEpochs;
 use crate::postgres::manager::{RoleChange, check_unmanaged};
 use crate::postgres::replication::held::{HeldPrimary, OWN_TIMELINES, is_on_own_timeline};
 use crate::postgres::replication::questions::ServerCheck;
 use crate::postgres::replication::synchronous::StandbyNames;
-use crate::postgres::{PostgresPromote, alter_system, epoch, standby};
+use crate::postgres::{PostgresPromote, alter_system, standby};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::Failure;
 use crate::sdk::failure::WriteFailure;
@@ -27,12 +28,19 @@ pub struct Promote {
     params: PostgresPromote,
 }
 
-/// A server's recovery state.
-struct RecoveryState {
+/// What a promotion needs to know of its server.
+struct ServerState {
     in_recovery: bool,
     /// A description of the state, for the journal.
     evidence: String,
+    is_read_only: bool,
+    names: StandbyNames,
+    /// `None` also for a step that lifts no fence.
+    held: Option<HeldPrimary>,
 }
+
+const POSITIONS: &str = "SELECT format('received up to %s, replayed up to %s', \
+    coalesce(pg_last_wal_receive_lsn()::text, 'nothing'), coalesce(pg_last_wal_replay_lsn()::text, 'nothing'))";
 
 impl Promote {
     /// Creates the action.
@@ -40,27 +48,23 @@ impl Promote {
         Self { params }
     }
 
-    async fn connect(&self, deadline: Instant) -> Result<Session, Failure> {
-        connect(&self.params.url, self.params.ca_file.as_deref(), deadline).await
+    async fn connect(&self, context: &ActionContext, deadline: Instant) -> Result<Session, Failure> {
+        resume(context, &self.params.url, self.params.ca_file.as_deref(), deadline).await
     }
 
-    async fn has_fence_to_lift(&self, session: &Session, deadline: Instant) -> Result<bool, Failure> {
-        let sql = "SELECT current_setting('default_transaction_read_only')";
-        Ok(self.params.lift_fence
-            && (session.query_value(sql, deadline).await? == "on"
-                || StandbyNames::fetch(session, deadline).await?.is_fenced()))
+    fn has_fence_to_lift(&self, state: &ServerState) -> bool {
+        self.params.lift_fence && (state.is_read_only || state.names.is_fenced())
     }
 
     /// Returns the new value of `synchronous_standby_names`, unless the server has it already.
-    async fn names_to_set(&self, session: &Session, deadline: Instant) -> Result<Option<String>, Failure> {
-        let own = StandbyNames::fetch(session, deadline).await?;
+    fn names_to_set<'a>(&'a self, state: &'a ServerState) -> Option<&'a str> {
         let names = match self.params.synchronous_standby_names.as_deref() {
-            Some("") if self.params.lift_fence && stays_synchronous(&own, session, deadline).await? => own.unfenced(),
+            Some("") if self.params.lift_fence && stays_synchronous(state) => state.names.unfenced(),
             Some(names) => names,
-            None if self.params.lift_fence => own.unfenced(),
-            None => return Ok(None),
+            None if self.params.lift_fence => state.names.unfenced(),
+            None => return None,
         };
-        Ok((own.current != names).then(|| names.to_owned()))
+        (state.names.current != names).then_some(names)
     }
 
     /// Returns the answers for the standby of a declared service.
@@ -86,52 +90,73 @@ impl Promote {
     /// Fails if a manager would undo the promotion, or if a setting that it needs cannot be changed.
     async fn check_allowed(&self, session: &Session, deadline: Instant) -> Result<(), Failure> {
         const ALTERNATIVE: &str = "change it in the server's configuration";
-        check_unmanaged(session, RoleChange::Promote, deadline).await?;
-        if self.names_to_set(session, deadline).await?.is_some() {
+        let ((), state) = tokio::try_join!(
+            check_unmanaged(session, RoleChange::Promote, deadline),
+            self.fetch_state(session, deadline)
+        )?;
+        if self.names_to_set(&state).is_some() {
             alter_system::check(session, "synchronous_standby_names", ALTERNATIVE, deadline).await?;
         }
-        if self.has_fence_to_lift(session, deadline).await? {
+        if self.has_fence_to_lift(&state) {
             alter_system::check(session, "default_transaction_read_only", ALTERNATIVE, deadline).await?;
         }
         Ok(())
     }
 
-    /// Reads the recovery state, and rejects a server of another cluster.
-    async fn fetch_state(&self, session: &Session, deadline: Instant) -> Result<RecoveryState, Failure> {
-        session.check_cluster(self.params.system_identifier.as_deref(), deadline).await?;
-        let in_recovery = session.is_in_recovery(deadline).await?;
+    /// Reads the state in one round trip, and rejects a standby that has a manager.
+    async fn fetch_state(&self, session: &Session, deadline: Instant) -> Result<ServerState, Failure> {
+        let held =
+            async { if self.params.lift_fence { HeldPrimary::fetch(session, deadline).await } else { Ok(None) } };
+        let (in_recovery, unmanaged, positions, blocker, read_only, names, held) = tokio::join!(
+            session.is_in_recovery(deadline),
+            check_unmanaged(session, RoleChange::Promote, deadline),
+            session.query_value(POSITIONS, deadline),
+            standby::describe_blocker(session, deadline),
+            session.query_value("SHOW default_transaction_read_only", deadline),
+            StandbyNames::fetch(session, deadline),
+            held,
+        );
+        let in_recovery = in_recovery?;
         let evidence = if in_recovery {
-            check_unmanaged(session, RoleChange::Promote, deadline).await?;
-            let sql = "SELECT coalesce(pg_last_wal_receive_lsn()::text, 'nothing'), \
-                       coalesce(pg_last_wal_replay_lsn()::text, 'nothing')";
-            let mut row = session.query_row(sql, deadline).await?.into_iter().flatten();
-            let mut next = || row.next().unwrap_or_else(|| "nothing".into());
-            let (received, replayed) = (next(), next());
-            let blockers = standby::describe_blocker(session, deadline).await.unwrap_or_default();
-            format!("in recovery; received up to {received}, replayed up to {replayed}{blockers}")
+            unmanaged?;
+            format!("in recovery; {}{}", positions?, blocker.unwrap_or_default())
         } else {
             "not in recovery".into()
         };
-        Ok(RecoveryState { in_recovery, evidence })
+        Ok(ServerState { in_recovery, evidence, is_read_only: read_only? == "on", names: names?, held: held? })
+    }
+
+    /// Reads the state and the epochs together, and rejects a server of another cluster.
+    async fn inspect(&self, session: &Session, deadline: Instant) -> Result<(ServerState, StoredEpochs), Failure> {
+        let (cluster, state, epochs) = tokio::join!(
+            session.check_cluster(self.params.system_identifier.as_deref(), deadline),
+            Box::pin(self.fetch_state(session, deadline)),
+            StoredEpochs::fetch(session, deadline),
+        );
+        cluster?;
+        Ok((state?, epochs?))
     }
 }
 
 /// True for a primary whose standbys still stream, or that has only restarted: a restart must not override the owner's
 /// choice that commits wait for a lost standby.
-async fn stays_synchronous(own: &StandbyNames, session: &Session, deadline: Instant) -> Result<bool, Failure> {
-    Ok(own.would_commit(own.unfenced())
-        || HeldPrimary::fetch(session, deadline).await?.is_some_and(|held| !held.is_fenced))
+fn stays_synchronous(state: &ServerState) -> bool {
+    state.names.would_commit(state.names.unfenced()) || state.held.is_some_and(|held| !held.is_fenced)
 }
 
 impl TryAction for Promote {
     async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let deadline = call_deadline(&context.context, READ_TIMEOUT);
-        let session =
-            self.connect(deadline).await.map_err(|failure| finding_from_failure("PostgreSQL standby", failure))?;
+        let session = self
+            .connect(&context.context, deadline)
+            .await
+            .map_err(|failure| finding_from_failure("PostgreSQL standby", failure))?;
         let names = self.params.synchronous_standby_names.as_deref();
-        let mut findings =
-            standby::check_readiness(&session, self.params.system_identifier.as_deref(), names, deadline).await;
-        let refusal = self.check_allowed(&session, deadline).await.err();
+        let (mut findings, allowed) = tokio::join!(
+            standby::check_readiness(&session, self.params.system_identifier.as_deref(), names, deadline),
+            self.check_allowed(&session, deadline)
+        );
+        let refusal = allowed.err();
         findings.extend(refusal.map(|failure| finding_from_failure("PostgreSQL standby", failure)));
         if self.params.lift_fence {
             let mark = |finding: Finding| {
@@ -145,38 +170,37 @@ impl TryAction for Promote {
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let deadline = call_deadline(context, READ_TIMEOUT);
-        let session = self.connect(deadline).await?;
-        let RecoveryState { in_recovery, evidence } = self.fetch_state(&session, deadline).await?;
-        if !in_recovery && !self.has_fence_to_lift(&session, deadline).await? {
-            return Ok(Observed::Done { evidence });
+        let session = self.connect(context, deadline).await?;
+        let (state, epochs) = self.inspect(&session, deadline).await?;
+        context.keep(&self.params.url, session);
+        if !state.in_recovery && !self.has_fence_to_lift(&state) {
+            return Ok(Observed::Done { evidence: state.evidence });
         }
-        epoch::check(context, &session, deadline).await?;
-        Ok(Observed::NotDone { evidence, before: Value::Null })
+        epochs.check(context)?;
+        Ok(Observed::NotDone { evidence: state.evidence, before: Value::Null })
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let session = self.connect(deadline).await?;
-        let in_recovery = self.fetch_state(&session, deadline).await?.in_recovery;
-        let is_fenced = self.has_fence_to_lift(&session, deadline).await?;
+        let session = self.connect(context, deadline).await?;
+        let (state, epochs) = self.inspect(&session, deadline).await?;
+        let (in_recovery, is_fenced) = (state.in_recovery, self.has_fence_to_lift(&state));
         if !in_recovery && !is_fenced {
             return Err(Failure::retryable("not in recovery any more").into());
         }
         if !in_recovery {
             check_unmanaged(&session, RoleChange::Promote, deadline).await?;
         }
-        let guard = epoch::record(context, &session, deadline).await?;
+        let guard = epochs.replace(context, &session, deadline).await?;
         let mut needs_reload = false;
-        if self.params.lift_fence
-            && let Some(held) = HeldPrimary::fetch(&session, deadline).await?
-        {
+        if let Some(held) = state.held {
             let sql = format!("SELECT concat_ws(' ', current_setting('{OWN_TIMELINES}', true), {} + 1)", held.timeline);
             let timelines = session.query_value(&sql, deadline).await?;
             alter_system::set(context, &session, OWN_TIMELINES, &timelines, deadline).await?;
             needs_reload = true;
         }
-        if let Some(names) = self.names_to_set(&session, deadline).await? {
-            StandbyNames::fetch(&session, deadline).await?.set(context, &session, &names, deadline).await?;
+        if let Some(names) = self.names_to_set(&state) {
+            state.names.set(context, &session, names, deadline).await?;
             needs_reload = true;
         }
         if needs_reload && !is_fenced {
@@ -202,6 +226,7 @@ impl TryAction for Promote {
             0 => String::new(),
             terminated => format!("; {terminated} sessions that held up its replay were ended"),
         };
+        context.keep(&self.params.url, session);
         Ok(Applied::Accepted {
             evidence: format!("PostgreSQL accepted the promotion{terminated}{}", guard.evidence_suffix()),
         })
@@ -209,9 +234,14 @@ impl TryAction for Promote {
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         let deadline = call_deadline(context, READ_TIMEOUT);
-        let session = self.connect(deadline).await?;
-        let RecoveryState { in_recovery, evidence } = self.fetch_state(&session, deadline).await?;
+        let session = self.connect(context, deadline).await?;
+        let (ServerState { in_recovery, evidence, .. }, epochs) = self.inspect(&session, deadline).await?;
         if in_recovery {
+            // A long backlog can meet a query at any time.
+            if epochs.check(context).is_ok() {
+                let _needs_permit = standby::terminate_blockers(context, &session, deadline).await;
+            }
+            context.keep(&self.params.url, session);
             return Ok(Verified::NotYet { evidence });
         }
         if self.params.lift_fence && is_on_own_timeline(&session, deadline).await? {

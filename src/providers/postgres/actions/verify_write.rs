@@ -50,7 +50,7 @@ pub(crate) async fn prove_writable(
         },
         Err(_) if Instant::now() >= commit_deadline => {
             // Cancel the commit, or each further check would leave another backend waiting.
-            session.cancel(Duration::from_millis(500)).await;
+            session.cancel(COMMIT_TIMEOUT).await;
             let evidence = format!(
                 "not in recovery, but a commit did not end within {}: {}",
                 kernel::model::HumanDuration(COMMIT_TIMEOUT),

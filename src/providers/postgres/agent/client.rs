@@ -9,9 +9,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::protocol::{
-    ALERT_ONLY_HEADER, CHECKS_PATH, Checks, EPOCH_HEADER, MAX_MESSAGE_BYTES, Operation, PATH, RESTARTING_HEADER,
-    Rejection, Request, Status,
+    ALERT_ONLY_HEADER, CHECKS_PATH, Checks, EPOCH_HEADER, FINAL_POSITION_HEADER, MAX_MESSAGE_BYTES, Operation, PATH,
+    RESTARTING_HEADER, Rejection, Request, Status,
 };
+use crate::postgres::replication::held::FinalPosition;
 use crate::sdk::clients::{CONNECT_TIMEOUT, Clients};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::fields::Fields;
@@ -114,10 +115,19 @@ pub(crate) struct Reply<T = Status> {
     pub(crate) body: Option<T>,
     /// True while a fenced server is being restarted in recovery.
     pub(crate) is_restarting: bool,
+    pub(crate) final_position: Option<FinalPosition>,
     /// `None` if the agent is of a release that does not report it.
     pub(crate) epoch: Option<Epoch>,
     /// The certificate that the agent has presented, in DER.
     pub(crate) certificate: Option<Vec<u8>>,
+}
+
+/// What a request asks for.
+enum Message {
+    Operation(Operation),
+    SignOff,
+    Checks,
+    StatusAfterRestart,
 }
 
 /// Sends one request.
@@ -127,12 +137,21 @@ pub(crate) async fn call(
     operation: Operation,
     deadline: Instant,
 ) -> Result<Reply, CallError> {
-    post(clients, agent, PATH, operation, clients.is_alert_only(&agent.service), deadline).await
+    post(clients, agent, Message::Operation(operation), deadline).await
+}
+
+/// Returns the status as soon as a fenced server has restarted, together with its final position.
+pub(crate) async fn status_after_restart(
+    clients: &Clients,
+    agent: &AgentAddress,
+    deadline: Instant,
+) -> Result<Reply, CallError> {
+    post(clients, agent, Message::StatusAfterRestart, deadline).await
 }
 
 /// Tells the agent that this daemon will not move its service any more.
 pub(super) async fn sign_off(clients: &Clients, agent: &AgentAddress, deadline: Instant) -> Result<(), CallError> {
-    post::<Status>(clients, agent, PATH, Operation::Heartbeat, true, deadline).await.map(drop)
+    post::<Status>(clients, agent, Message::SignOff, deadline).await.map(drop)
 }
 
 /// Returns the agent's checks, or `None` if it is of a release that makes none.
@@ -141,29 +160,42 @@ pub(crate) async fn checks(
     agent: &AgentAddress,
     deadline: Instant,
 ) -> Result<Option<Checks>, Failure> {
-    let is_alert_only = clients.is_alert_only(&agent.service);
-    Ok(post(clients, agent, CHECKS_PATH, Operation::Status, is_alert_only, deadline).await?.body)
+    Ok(post(clients, agent, Message::Checks, deadline).await?.body)
 }
 
 async fn post<T: DeserializeOwned>(
     clients: &Clients,
     agent: &AgentAddress,
-    path: &str,
-    operation: Operation,
-    is_alert_only: bool,
+    message: Message,
     deadline: Instant,
 ) -> Result<Reply<T>, CallError> {
     let files = clients.local_files().vantage_tls.as_ref().ok_or_else(|| {
         CallError::Credentials("the daemon was started without [vantage_tls]; `failoverd certs` makes the files".into())
     })?;
     let client = clients.shared.vantage_client.get_or_build(files, || build_client(files))?;
+    let is_alert_only = matches!(message, Message::SignOff) || clients.is_alert_only(&agent.service);
+    let (path, operation) = match &message {
+        Message::Operation(operation) => (PATH, operation.clone()),
+        Message::SignOff => (PATH, Operation::Heartbeat),
+        Message::Checks => (CHECKS_PATH, Operation::Status),
+        Message::StatusAfterRestart => (PATH, Operation::Status),
+    };
     let request = Request { service: agent.service.clone(), region: agent.region.clone(), operation };
     let exchange = async {
         let url = format!("{}{path}", agent.url.trim_end_matches('/'));
-        let mut response =
-            client.post(url).header(ALERT_ONLY_HEADER, is_alert_only.to_string()).json(&request).send().await?;
+        let mut request = client.post(url).header(ALERT_ONLY_HEADER, is_alert_only.to_string()).json(&request);
+        if matches!(message, Message::StatusAfterRestart) {
+            request = request.header(FINAL_POSITION_HEADER, "true");
+        }
+        let mut response = request.send().await?;
         if path == CHECKS_PATH && response.status() == reqwest::StatusCode::NOT_FOUND {
-            return Ok(Reply { body: None, is_restarting: false, epoch: None, certificate: None });
+            return Ok(Reply {
+                body: None,
+                is_restarting: false,
+                final_position: None,
+                epoch: None,
+                certificate: None,
+            });
         }
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await? {
@@ -180,7 +212,11 @@ async fn post<T: DeserializeOwned>(
         let is_restarting = response.headers().get(RESTARTING_HEADER).is_some_and(|value| value == "true");
         let certificate =
             response.extensions().get::<TlsInfo>().and_then(TlsInfo::peer_certificate).map(<[u8]>::to_vec);
-        Ok(Reply { body, is_restarting, epoch: epoch.map(Epoch), certificate })
+        let final_position = response
+            .headers()
+            .get(FINAL_POSITION_HEADER)
+            .and_then(|value| serde_json::from_slice(value.as_bytes()).ok());
+        Ok(Reply { body, is_restarting, final_position, epoch: epoch.map(Epoch), certificate })
     };
     let timed_out = |_| CallError::NoResponse("timed out".into());
     tokio::time::timeout_at(deadline.into(), exchange).await.map_err(timed_out)?

@@ -15,7 +15,7 @@ use super::client::{AgentAddress, CallError, call};
 use super::protocol::Operation;
 use crate::sdk::clients::Clients;
 use crate::sdk::prober::classify::ProbeError;
-use crate::sdk::prober::observation_with_facts;
+use crate::sdk::prober::{distance, observation_with_facts};
 use crate::sdk::sync::lock;
 use crate::sdk::traits::Prober;
 use kernel::model::{CauseKind, ProbeFacts, ProbeObservation};
@@ -133,7 +133,7 @@ impl Prober for Heartbeat {
     async fn attempt(&self) -> ProbeObservation {
         let is_alert_only = self.clients.is_alert_only(&self.agent.service);
         let (Sent { at, answer }, is_own) = self.share_or_send(is_alert_only);
-        let answer = answer.await;
+        let answer = distance::exchanges(answer).await;
         let standing = &mut lock(&self.state).standing;
         match (answer, &*standing) {
             (Answer::Missing(failure), _) => failure,

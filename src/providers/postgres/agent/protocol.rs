@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -25,6 +26,13 @@ pub const ALERT_ONLY_HEADER: &str = "failoverd-alert-only";
 /// The response header that is `true` while a fenced server is being restarted in recovery.
 #[doc(hidden)]
 pub const RESTARTING_HEADER: &str = "failoverd-restarting";
+
+/// In a request for the status, this header has the agent wait for a restart for a short time. In the
+/// response it holds the end of a fenced server's WAL, as JSON. Earlier releases ignore it.
+#[doc(hidden)]
+pub const FINAL_POSITION_HEADER: &str = "failoverd-final-position";
+
+pub(crate) const MAX_RESTART_WAIT: Duration = Duration::from_secs(2);
 
 /// The path that answers a request for the status with the [`Checks`]. Earlier releases do not have it.
 #[doc(hidden)]

@@ -47,8 +47,7 @@ impl<'a> Tools<'a> {
 
     /// Uses another database of the same server. In a URL, the last `dbname` counts.
     pub(super) fn in_database(mut self, name: &str) -> Self {
-        let separator = if self.target.url.contains('?') { '&' } else { '?' };
-        self.target.url.push_str(&format!("{separator}dbname={}", utf8_percent_encode(name, NON_ALPHANUMERIC)));
+        self.target.url.push_str(&format!("&dbname={}", utf8_percent_encode(name, NON_ALPHANUMERIC)));
         self
     }
 

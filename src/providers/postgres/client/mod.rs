@@ -11,6 +11,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use futures::TryStreamExt;
+use futures::future::try_join_all;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
@@ -25,10 +26,11 @@ use crate::sdk::config::SecretText;
 use crate::sdk::failure::{Failure, FailureKind, WriteFailure, find_cause, format_error_chain};
 use crate::sdk::net::dial::dial;
 use crate::sdk::net::tls::{TrustStore, VerifyMode};
-use crate::sdk::traits::Permit;
+use crate::sdk::prober::distance::{self, Allowance, MAX_ALLOWANCE};
+use crate::sdk::traits::{ActionContext, Permit};
 use conninfo::{Address, ServerEndpoint};
 
-/// A connection. Dropping it closes it.
+/// A connection. Dropping it closes it. Queries that are awaited together are sent together, and run in order.
 pub struct Session {
     client: tokio_postgres::Client,
     cancel: CancelToken,
@@ -62,6 +64,26 @@ pub async fn connect(url: &SecretText, ca_file: Option<&Path>, deadline: Instant
     let address =
         Address::parse(&text, ca_file).map_err(|reason| Failure::refused(format!("postgres: the address {reason}")))?;
     connect_to(address, deadline).await
+}
+
+/// Returns the session that the run has kept with this server, or else a new one.
+pub(crate) async fn resume(
+    context: &ActionContext,
+    url: &SecretText,
+    ca_file: Option<&Path>,
+    deadline: Instant,
+) -> Result<Session, Failure> {
+    match context.take_kept(url).filter(Session::is_open) {
+        Some(session) => Ok(session),
+        None => connect(url, ca_file, deadline).await,
+    }
+}
+
+/// Connects to a server at any distance, and gives up once it has been silent for `patience`.
+pub(crate) async fn connect_unless_silent(url: &SecretText, patience: Duration) -> Result<Session, Failure> {
+    let deadline = Instant::now() + patience;
+    let login = distance::timeout_at(deadline, Box::pin(connect(url, None, deadline + MAX_ALLOWANCE)));
+    Allowance::start().scope(login).await.map_err(|_| Failure::retryable("postgres: cannot connect in time"))?
 }
 
 async fn connect_to(address: Address, deadline: Instant) -> Result<Session, Failure> {
@@ -103,8 +125,9 @@ where
     let tls = tls
         .make_tls_connect(host)
         .map_err(|_| Failure::refused("postgres: the host is not a valid name for a certificate"))?;
-    let (client, connection) =
-        address.config.connect_raw(stream, tls).await.map_err(|error| classify_connect_error(&error))?;
+    let (client, connection) = distance::exchanges(address.config.connect_raw(stream, tls))
+        .await
+        .map_err(|error| classify_connect_error(&error))?;
     let driver = tokio::spawn(async move {
         // The next query reports a closed connection.
         let _ = connection.await;
@@ -113,6 +136,10 @@ where
 }
 
 impl Session {
+    pub(crate) fn is_open(&self) -> bool {
+        !self.client.is_closed()
+    }
+
     /// Opens a session with the same server and login in another database.
     pub(crate) async fn open_database(&self, name: &str, deadline: Instant) -> Result<Self, Failure> {
         let mut address = self.address.clone();
@@ -206,6 +233,18 @@ impl Session {
         deadline: Instant,
     ) -> impl Future<Output = Result<QueryResult, WriteFailure>> + Send {
         permit.send(self.query(sql, deadline))
+    }
+
+    /// Sends statements that change the server in one round trip, each in a transaction of its own. An error does not stop
+    /// those that follow.
+    pub(crate) fn execute_each(
+        &self,
+        permit: Permit,
+        statements: &[String],
+        deadline: Instant,
+    ) -> impl Future<Output = Result<Vec<QueryResult>, WriteFailure>> + Send {
+        let queries: Vec<_> = statements.iter().map(|sql| self.query(sql, deadline)).collect();
+        permit.send(try_join_all(queries))
     }
 
     /// Runs a statement that changes the server, and returns the first column of its first row.

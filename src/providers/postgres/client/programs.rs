@@ -2,26 +2,22 @@
 //! On timeout the whole process group is killed.
 
 use std::ffi::OsString;
-use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
-use std::process::{ExitStatus, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Stdio;
+use std::time::Instant;
 
-use rustix::process::{Pid, Signal};
-use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::io::AsyncReadExt;
 
 use super::conninfo::{Address, ServerEndpoint};
 use crate::sdk::clients::Redactor;
 use crate::sdk::config::SecretText;
 use crate::sdk::failure::{Failure, WriteFailure, one_line};
-use crate::sdk::host::process::{DEFAULT_PATH, group_leader, isolated_command};
+use crate::sdk::host::process::{Capture, DEFAULT_PATH, Retain, Running, Termination, isolated_command};
+use crate::sdk::net::dial::KEEPALIVE_INTERVAL;
 use crate::sdk::traits::Permit;
 
 /// Number of output bytes that are retained, from the end, where errors appear.
 const TAIL_BYTES: usize = 8 << 10;
-
-/// Time to keep reading output after the program exits. A child process may hold the pipe open.
-const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A program with its arguments, environment and user.
 pub struct Program {
@@ -96,7 +92,10 @@ impl Target {
         if url.password().is_some() && url.set_password(None).is_err() {
             return Err(refused("has a password and no host"));
         }
-        url.set_query((!forwarded.is_empty()).then(|| forwarded.join("&")).as_deref());
+        // libpq has no variables for these, and takes the last value of each key.
+        let seconds = KEEPALIVE_INTERVAL.as_secs();
+        forwarded.insert(0, format!("keepalives_idle={seconds}&keepalives_interval={seconds}"));
+        url.set_query(Some(&forwarded.join("&")));
         redactor.hide(&text);
         if let Some(password) = &password {
             redactor.hide(password);
@@ -123,17 +122,6 @@ impl Target {
     /// Returns `text` with the password redacted.
     pub fn clean(&self, text: &str) -> String {
         self.redactor.clean(text)
-    }
-}
-
-/// Kills the process group on drop, unless the program has been waited for.
-struct ProcessGroupGuard(Option<Pid>);
-
-impl Drop for ProcessGroupGuard {
-    fn drop(&mut self) {
-        if let Some(pid) = self.0 {
-            let _killed = rustix::process::kill_process_group(pid, Signal::KILL);
-        }
     }
 }
 
@@ -168,23 +156,19 @@ impl Program {
         let mut command = isolated_command(&self.path, self.owner.filter(|owner| *owner != own_ids));
         command.args(&self.arguments).env("PATH", DEFAULT_PATH).env("LC_ALL", "C").envs(self.environment);
         command.current_dir("/").stdin(Stdio::null());
-        let mut child = command
-            .spawn()
+        let running = Running::start(&mut command)
             .map_err(|error| Failure::refused(format!("cannot start {}: {error}", self.path.display())))?;
-        let mut group = ProcessGroupGuard(group_leader(&child));
-        let readers = (read_tail(child.stdout.take(), limit), read_tail(child.stderr.take(), TAIL_BYTES));
-        let (out, err) = (tokio::spawn(readers.0), tokio::spawn(readers.1));
-        let status = match tokio::time::timeout_at(deadline.into(), child.wait()).await {
-            Ok(Ok(status)) => status,
-            Ok(Err(error)) => return Err(Failure::unknown(format!("{name}: {error}"))),
-            Err(_) => return Err(Failure::unknown(format!("{name} did not end in time, and was killed"))),
+        let output = running.finish(Capture { limit, keep: Retain::End }, deadline).await?;
+        let how = match output.ending {
+            Termination::Code(code) => format!("{name} ended with {code}"),
+            Termination::Signal(signal) => format!("{name} was ended by signal {signal}"),
+            Termination::Killed => return Err(Failure::unknown(format!("{name} did not end in time, and was killed"))),
         };
-        group.0 = None;
-        let (out, err) = (join_output(out).await, join_output(err).await);
+        let (out, err) = (output.out.text(), output.err.text());
         // Put stderr last, since only the end of the text is retained. Redact before that can split a password.
         let clean = |text: &str| target.map_or_else(|| text.to_owned(), |target| target.clean(text));
         let summary = summarize_tail(&format!("{} {}", clean(&out), clean(&err)));
-        Ok(ProcessOutput { well: status.success(), said: summary, output: out, how: describe_status(&name, status) })
+        Ok(ProcessOutput { well: output.ending == Termination::Code(0), said: summary, output: out, how })
     }
 }
 
@@ -197,39 +181,10 @@ fn summarize_tail(text: &str) -> String {
     one_line(&if skipped > 0 { format!("…{end}") } else { end })
 }
 
-fn describe_status(name: &str, status: ExitStatus) -> String {
-    match (status.code(), status.signal()) {
-        (Some(code), _) => format!("{name} ended with {code}"),
-        (None, Some(signal)) => format!("{name} was ended by signal {signal}"),
-        (None, None) => format!("{name} ended"),
-    }
-}
-
-/// Drains the stream so that the program never blocks on a full pipe, and returns the end of the output.
-async fn read_tail(stream: Option<impl AsyncRead + Unpin>, limit: usize) -> String {
-    let Some(mut stream) = stream else { return String::new() };
-    let (mut retained, mut buffer) = (Vec::new(), [0; 4096]);
-    while let Ok(length @ 1..) = stream.read(&mut buffer).await {
-        retained.extend_from_slice(&buffer[..length]);
-        if retained.len() > 2 * limit {
-            retained.drain(..retained.len() - limit);
-        }
-    }
-    String::from_utf8_lossy(&retained).into_owned()
-}
-
-async fn join_output(mut reader: tokio::task::JoinHandle<String>) -> String {
-    match tokio::time::timeout(OUTPUT_DRAIN_TIMEOUT, &mut reader).await {
-        Ok(reader) => reader.unwrap_or_default(),
-        Err(_) => {
-            reader.abort();
-            String::new()
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     fn shell(script: &str) -> Program {
@@ -247,6 +202,7 @@ mod tests {
             let target = Target::read(&SecretText::Plain(text.into())).expect("an address");
             assert_eq!(target.password.as_deref(), Some("can@ry"));
             assert!(!target.url.contains("ry"), "{}", target.url);
+            assert!(target.url.contains("?keepalives_idle=10&"), "{}", target.url);
             assert!(target.is_at("h", "1") && !target.is_at("h", "2"));
             assert_eq!(target.clean("it was can@ry"), "it was [redacted]");
         }

@@ -371,7 +371,9 @@ impl Follow {
         let permit = context.acquire_permit()?;
         let process = program.execute(permit, call_deadline(context, context.remaining()), Some(target)).await?;
         // A broken link may work again, unlike a full disk or a missing permission.
-        if !process.well && process.said.contains("could not read COPY data") {
+        if !process.well
+            && ["could not read COPY data", "could not receive data"].iter().any(|text| process.said.contains(text))
+        {
             return Err(Failure::retryable(process.describe()).into());
         }
         if !process.well {

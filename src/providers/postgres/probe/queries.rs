@@ -7,6 +7,7 @@ use tokio_postgres::{Client, SimpleQueryMessage, SimpleQueryRow};
 
 use super::errors::{Phase, classify_error};
 use crate::sdk::prober::classify::ProbeError;
+use crate::sdk::prober::distance;
 
 /// Returns a query's first value, or `None` if the server rejects the query, as it does without the permission.
 pub(super) async fn optional_value(client: &Client, sql: &str) -> Result<Option<String>, ProbeError> {
@@ -26,5 +27,6 @@ pub(super) async fn first_row(client: &Client, sql: &str) -> Result<Option<Simpl
             first = Some(row);
         }
     }
+    distance::record_answer();
     Ok(first)
 }

@@ -1,6 +1,7 @@
 //! Asks a server for its role and replication state, with the query that fitted it last time.
 
 use std::sync::Mutex;
+use std::time::{Duration, Instant};
 
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, SimpleQueryRow};
@@ -12,6 +13,7 @@ use crate::postgres::replication::facts::primary::Extras;
 use crate::postgres::replication::facts::{ROLE_QUERY, parse_role, primary, standby};
 use crate::postgres::replication::wal_senders::WalSenderCache;
 use crate::sdk::prober::classify::ProbeError;
+use crate::sdk::prober::replay_meter::ReplayMeter;
 use crate::sdk::sync::lock;
 use kernel::model::{CauseKind, ProbeFacts, Role, Symptom};
 
@@ -29,12 +31,13 @@ pub(super) struct ReplicationReader {
     senders: WalSenderCache,
     /// The WAL receiver that was last seen, and the name under which it streams.
     name: Mutex<Option<(String, String)>>,
+    replay: Mutex<ReplayMeter>,
 }
 
 impl ReplicationReader {
     pub(super) fn new() -> Self {
         let expected = Mutex::new(Expected::Primary(Extras::ALL));
-        Self { expected, senders: WalSenderCache::default(), name: Mutex::default() }
+        Self { expected, senders: WalSenderCache::default(), name: Mutex::default(), replay: Mutex::default() }
     }
 
     pub(super) async fn read(&self, client: &Client) -> Result<ProbeFacts, ProbeError> {
@@ -82,7 +85,22 @@ impl ReplicationReader {
         {
             facts.set(Symptom::ReplicationBroken);
         }
+        // A promotion ignores a delay that is intended.
+        if column(row, "apply_delay").is_none_or(|delay| delay == "0") {
+            facts.replay_time = self.replay_time(client, &facts).await?;
+        }
         Ok(facts)
+    }
+
+    async fn replay_time(&self, client: &Client, facts: &ProbeFacts) -> Result<Option<Duration>, ProbeError> {
+        let backlog = facts.to_replay.and_then(|lag| lag.bytes).unwrap_or_default();
+        let replayed = facts.offset.unwrap_or_default().saturating_sub(backlog);
+        let time = lock(&self.replay).record(Instant::now(), replayed, backlog);
+        if time.is_some() && optional_value(client, standby::IS_REPLAY_IDLE_QUERY).await?.as_deref() != Some("f") {
+            lock(&self.replay).reset();
+            return Ok(None);
+        }
+        Ok(time)
     }
 
     async fn name_of(&self, client: &Client, receiver: &str) -> Result<Option<String>, ProbeError> {

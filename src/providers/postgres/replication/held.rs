@@ -2,6 +2,8 @@
 
 use std::time::Instant;
 
+use serde::{Deserialize, Serialize};
+
 use crate::postgres::client::Session;
 use crate::postgres::quote::quote_literal;
 use crate::sdk::clients::{Failure, FailureKind};
@@ -87,4 +89,33 @@ impl HeldPrimary {
         }
         facts
     }
+}
+
+/// Selects what a standby must share with a held primary: the recovery, the cluster and the timeline.
+pub(crate) const LINEAGE_QUERY: &str = "SELECT concat_ws(' ', pg_is_in_recovery(), system_identifier, \
+    (SELECT max(left(name, 8)) FROM pg_ls_waldir() WHERE name ~ '^[0-9A-F]{24}$')) FROM pg_control_system()";
+
+/// The end of the WAL of a primary that a fence has restarted in recovery.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct FinalPosition {
+    /// The result of [`LINEAGE_QUERY`].
+    pub(crate) lineage: String,
+    pub(crate) position: u64,
+}
+
+impl FinalPosition {
+    /// Returns `None` for any other server.
+    pub(crate) async fn fetch(session: &Session, deadline: Instant) -> Result<Option<Self>, Failure> {
+        let Some(held) = HeldPrimary::fetch(session, deadline).await?.filter(|held| held.is_fenced) else {
+            return Ok(None);
+        };
+        Ok(Some(Self { lineage: session.query_value(LINEAGE_QUERY, deadline).await?, position: held.position }))
+    }
+}
+
+/// True for a primary that its agent would restart in recovery.
+pub(crate) async fn is_guarded(session: &Session, deadline: Instant) -> bool {
+    let guard = quote_literal(GUARD_TEXT);
+    let sql = format!("SELECT pg_read_binary_file('standby.signal', 0, 1000, true) = {guard}::bytea");
+    session.query_value(&sql, deadline).await.is_ok_and(|is_guarded| is_guarded == "t")
 }

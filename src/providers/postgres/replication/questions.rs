@@ -82,3 +82,20 @@ pub(crate) fn lost_slots(subject: &str, slots: &str) -> Option<Finding> {
         format!("its replication slots do not move with the service, so their consumers must start again: {slots}");
     Some(acceptable_finding(format!("{subject} (slots)"), Aspect::Matches, "replication_slots", problem))
 }
+
+/// Selects what is wrong with `synchronized_standby_slots` of a primary (PostgreSQL 17), or no row.
+/// <https://www.postgresql.org/docs/current/runtime-config-replication.html#GUC-SYNCHRONIZED-STANDBY-SLOTS>
+const SYNCHRONIZED_SLOTS: &str = "SELECT 'names the slot ' || slot || ', which it does not have, so the consumers of \
+    its failover slots get nothing: name the slot of its standby there' \
+    FROM regexp_split_to_table(lower(current_setting('synchronized_standby_slots', true)), '[ ,\"]+') slot \
+    WHERE slot <> '' AND slot NOT IN (SELECT slot_name FROM pg_replication_slots) AND NOT pg_is_in_recovery() \
+    UNION ALL SELECT 'is empty until a standby streams through a slot, so consumers may get ahead of the standby' \
+    WHERE current_setting('synchronized_standby_slots', true) = '' AND NOT pg_is_in_recovery() \
+    AND current_setting('failoverd.overridden_synchronized_standby_slots', true) <> ''";
+
+/// Returns a finding if the logical consumers of a primary wait for no standby, or for one that cannot come.
+pub(crate) async fn check_synchronized_slots(session: &Session, subject: &str, deadline: Instant) -> Option<Finding> {
+    let problem = session.query(SYNCHRONIZED_SLOTS, deadline).await.ok()?.first?.pop()??;
+    let problem = one_line(&format!("its synchronized_standby_slots {problem}"));
+    Some(acceptable_finding(format!("{subject} (consumers)"), Aspect::Matches, "replication_slots", problem))
+}

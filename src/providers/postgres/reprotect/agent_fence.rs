@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
+use super::catch_up::Reported;
 use crate::postgres::actions::fence::Fence;
-use crate::postgres::agent::client::{AgentAddress, call, change, checks, status};
-use crate::postgres::agent::protocol::Operation;
+use crate::postgres::agent::client::{AgentAddress, call, change, checks, status, status_after_restart};
+use crate::postgres::agent::protocol::{MAX_RESTART_WAIT, Operation};
 use crate::postgres::replication::questions::lost_slots;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
@@ -21,10 +22,6 @@ const STATUS_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Time allowed for asking the server whether it has a manager. It may hang.
 const MANAGER_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// Writes pause during the restart, so its first second is watched more closely than the verification would.
-const CLOSE_WATCH: Duration = Duration::from_secs(1);
-const CLOSE_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Fences a server through its agent.
 pub(crate) struct AgentFence {
@@ -44,7 +41,15 @@ const RESTARTING: &str = "the server is being restarted in recovery";
 
 impl AgentFence {
     async fn progress(&self, context: &ActionContext) -> Result<Progress, Failure> {
-        let reply = call(&self.clients, &self.agent, Operation::Status, call_deadline(context, STATUS_TIMEOUT)).await?;
+        let reply = if self.by_sql.allows_standby() {
+            call(&self.clients, &self.agent, Operation::Status, call_deadline(context, STATUS_TIMEOUT)).await?
+        } else {
+            let deadline = call_deadline(context, STATUS_TIMEOUT + MAX_RESTART_WAIT);
+            status_after_restart(&self.clients, &self.agent, deadline).await?
+        };
+        if let Some(end) = reply.final_position {
+            context.keep(self.by_sql.url(), Reported { end, at: Instant::now() });
+        }
         let status = reply.body.ok_or_else(|| Failure::unknown("agent: the response has no status"))?;
         Ok(match reply.is_restarting {
             // The fence by SQL holds meanwhile, and a failover cannot wait.
@@ -53,16 +58,6 @@ impl AgentFence {
             false if status.is_fenced() => Progress::Fenced(status.server.to_string()),
             false => Progress::Open(status.server.to_string()),
         })
-    }
-
-    async fn watch_restart(&self, context: &ActionContext) {
-        let watch = async {
-            while matches!(self.progress(context).await, Ok(Progress::Restarting)) {
-                tokio::time::sleep(CLOSE_INTERVAL).await;
-            }
-        };
-        let until = Instant::now() + CLOSE_WATCH.min(context.remaining() / 2);
-        let _left_to_verification = tokio::time::timeout_at(until.into(), watch).await;
     }
 
     async fn change(&self, context: &ActionContext, operation: Operation) -> ActionResult<()> {
@@ -80,12 +75,13 @@ impl TryAction for AgentFence {
         let deadline = call_deadline(&context.context, READ_TIMEOUT);
         let to_finding = |failure| finding_from_failure(&context.subject, failure);
         status(&self.clients, &self.agent, deadline).await.map_err(to_finding)?;
-        self.by_sql.check_no_manager(deadline).await.map_err(to_finding)?;
-        let mut findings = vec![Question::FenceHolds.mark(Finding::ready(&context.subject, Aspect::Permitted))];
-        let (server, checks) = tokio::join!(
-            self.by_sql.check_server(&context.subject, &[Question::RestartKeepsRole], deadline),
+        let (unmanaged, server, checks) = tokio::join!(
+            self.by_sql.check_no_manager(&context.context, deadline),
+            self.by_sql.check_server(context, &[Question::RestartKeepsRole]),
             checks(&self.clients, &self.agent, deadline)
         );
+        unmanaged.map_err(to_finding)?;
+        let mut findings = vec![Question::FenceHolds.mark(Finding::ready(&context.subject, Aspect::Permitted))];
         findings.extend(server);
         if let Some(checks) = checks.map_err(to_finding)? {
             findings.extend(lost_slots(&context.subject, &checks.unsynchronized_slots.join(", ")));
@@ -94,7 +90,7 @@ impl TryAction for AgentFence {
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
-        let unmanaged = self.by_sql.check_no_manager(call_deadline(context, MANAGER_TIMEOUT));
+        let unmanaged = self.by_sql.check_no_manager(context, call_deadline(context, MANAGER_TIMEOUT));
         let (unmanaged, status) = tokio::join!(unmanaged, self.progress(context));
         unmanaged?;
         match status {
@@ -114,9 +110,7 @@ impl TryAction for AgentFence {
             self.by_sql.checkpoint(context).await?;
         }
         self.change(context, Operation::Fence { epoch: context.epoch.0 }).await?;
-        if !self.by_sql.allows_standby() {
-            self.watch_restart(context).await;
-        }
+
         Ok(Applied::Accepted { evidence: "the agent has fenced the server".into() })
     }
 

@@ -4,9 +4,11 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
+use super::fence_test::TestClient;
 use super::settings::PostgresCatchUp;
-use crate::postgres::client::{Session, connect};
-use crate::postgres::replication::held::HeldPrimary;
+use crate::postgres::client::{Session, connect, resume};
+use crate::postgres::replication::checkpoint::shorten_restart;
+use crate::postgres::replication::held::{FinalPosition, LINEAGE_QUERY, is_guarded};
 use crate::postgres::replication::synchronous::StandbyNames;
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only};
 use crate::sdk::clients::Failure;
@@ -27,6 +29,19 @@ const PRIMARY_POSITION: &str = "SELECT (pg_current_wal_flush_lsn() - '0/0'::pg_l
 const STANDBY_POSITION: &str = "SELECT (CASE WHEN current_setting('recovery_min_apply_delay') = '0' \
     THEN pg_last_wal_replay_lsn() ELSE greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) END \
     - '0/0'::pg_lsn)::text";
+
+/// The time for which the agent's report saves a login to the restarted primary.
+const REPORT_TTL: Duration = Duration::from_secs(3);
+/// The time for which a checkpoint need not be repeated, if the standby has fallen behind meanwhile.
+const CHECKPOINT_TTL: Duration = Duration::from_secs(30);
+
+/// The final position as the agent has reported it, with the evidence of its fence.
+pub(super) struct Reported {
+    pub(super) end: FinalPosition,
+    pub(super) at: Instant,
+}
+
+struct CheckpointedAt(Instant);
 
 /// Waits until a standby is close behind its primary.
 pub(crate) struct CatchUp(pub(crate) PostgresCatchUp);
@@ -57,16 +72,22 @@ pub(crate) async fn wait_for_standby(
     primary: &Session,
     deadline: Instant,
 ) -> Result<Verified, Failure> {
-    if let Some(problem) = replication_problem(standby, primary, deadline).await? {
+    let (problem, has_unflushed, mut goal, mut reached) = tokio::join!(
+        replication_problem(standby, primary, deadline),
+        primary.query_value(HAS_UNFLUSHED, deadline),
+        primary.query_count(PRIMARY_POSITION, deadline),
+        standby.query_count(STANDBY_POSITION, deadline),
+    );
+    if let Some(problem) = problem? {
         return Ok(Verified::NotYet { evidence: problem.into() });
     }
-    if primary.query_value(HAS_UNFLUSHED, deadline).await? == "true" {
+    if has_unflushed? == "true" {
         primary.query(FLUSH, deadline).await?;
+        goal = primary.query_count(PRIMARY_POSITION, deadline).await;
     }
-    let goal = primary.query_count(PRIMARY_POSITION, deadline).await?;
-    let give_up = Instant::now() + MAX_LAG;
+    let (goal, give_up) = (goal?, Instant::now() + MAX_LAG);
     loop {
-        let behind = goal.saturating_sub(standby.query_count(STANDBY_POSITION, deadline).await?);
+        let behind = goal.saturating_sub(reached?);
         if behind == 0 {
             return Ok(Verified::yes(format!("it has reached the primary's position {goal}")));
         }
@@ -74,50 +95,77 @@ pub(crate) async fn wait_for_standby(
             return Ok(Verified::NotYet { evidence: format!("it is {behind} bytes behind") });
         }
         tokio::time::sleep(POLL_INTERVAL).await;
+        reached = standby.query_count(STANDBY_POSITION, deadline).await;
     }
 }
 
 /// Checks that `standby` has all the WAL of a primary that was restarted in recovery. The shutdown has sent it, so the
 /// standby need not have reconnected.
-async fn compare_with_held(
-    standby: &Session,
-    primary: &Session,
-    held: HeldPrimary,
-    deadline: Instant,
-) -> Result<Verified, Failure> {
-    let not_yet = |evidence: String| Ok(Verified::NotYet { evidence });
-    if !held.is_fenced {
-        return not_yet("the source has restarted, and may take writes again".into());
+async fn compare_with_end(standby: &Session, end: &FinalPosition, deadline: Instant) -> Result<Verified, Failure> {
+    let (lineage, reached) =
+        tokio::join!(standby.query_value(LINEAGE_QUERY, deadline), standby.query_count(STANDBY_POSITION, deadline));
+    if lineage? != end.lineage {
+        return Ok(Verified::NotYet { evidence: "it is not a standby on the timeline of the primary".into() });
     }
-    let sql = "SELECT concat_ws(' ', pg_is_in_recovery(), system_identifier, \
-        (SELECT max(left(name, 8)) FROM pg_ls_waldir() WHERE name ~ '^[0-9A-F]{24}$')) FROM pg_control_system()";
-    if standby.query_value(sql, deadline).await? != primary.query_value(sql, deadline).await? {
-        return not_yet("it is not a standby on the timeline of the primary".into());
-    }
-    match held.position.saturating_sub(standby.query_count(STANDBY_POSITION, deadline).await?) {
-        0 => Ok(Verified::yes(format!("it has reached {}, the end of the fenced primary's WAL", held.position))),
-        behind => not_yet(format!("it is {behind} bytes behind")),
-    }
+    Ok(match end.position.saturating_sub(reached?) {
+        0 => Verified::yes(format!("it has reached {}, the end of the fenced primary's WAL", end.position)),
+        behind => Verified::NotYet { evidence: format!("it is {behind} bytes behind") },
+    })
 }
 
-/// True if a client that asks for `READ WRITE` gets no acknowledgement. Its commit leaves nothing in any schema.
-async fn is_commit_held(primary: &Session, client: Session, deadline: Instant) -> Result<bool, Failure> {
-    let pid = client.query_count("SELECT pg_backend_pid()::text", deadline).await?;
-    let write = "BEGIN READ WRITE; SET LOCAL synchronous_commit = on; \
-        SELECT pg_logical_emit_message(true, 'failoverd', 'fence'); COMMIT";
-    let waiting = format!("SELECT FROM pg_stat_activity WHERE pid = {pid} AND wait_event = 'SyncRep'");
-    let watch = async {
-        while primary.query(&waiting, deadline).await?.returned == 0 {
-            tokio::time::sleep(POLL_INTERVAL).await;
+impl CatchUp {
+    async fn compare(
+        &self,
+        context: &ActionContext,
+        standby: &Session,
+        primary: &Session,
+    ) -> Result<Verified, Failure> {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let (in_recovery, names) =
+            tokio::try_join!(primary.is_in_recovery(deadline), StandbyNames::fetch(primary, deadline))?;
+        if in_recovery {
+            return match FinalPosition::fetch(primary, deadline).await? {
+                Some(end) => compare_with_end(standby, &end, deadline).await,
+                None => Ok(Verified::NotYet {
+                    evidence: "the source is not a primary, or has restarted and may take writes again".into(),
+                }),
+            };
         }
-        Ok(true)
-    };
-    let is_held = tokio::select! {
-        acknowledged = client.query(write, deadline) => acknowledged.map(|_| false),
-        is_held = watch => is_held,
-    };
-    client.cancel(MAX_LAG).await;
-    is_held
+        if names.is_fenced() && !self.test_client(context).await?.commit_is_held(primary, deadline).await? {
+            return Ok(Verified::NotYet { evidence: "the fenced primary still acknowledges commits".into() });
+        }
+        let verified = wait_for_standby(standby, primary, deadline).await?;
+        if names.is_fenced() || !matches!(verified, Verified::Yes { .. }) {
+            return Ok(verified);
+        }
+        self.prepare_fence(context, primary).await?;
+        wait_for_standby(standby, primary, call_deadline(context, READ_TIMEOUT)).await
+    }
+
+    /// Does what would otherwise be done while writes are paused.
+    async fn prepare_fence(&self, context: &ActionContext, primary: &Session) -> Result<(), Failure> {
+        let source = &self.0.source;
+        if !is_guarded(primary, call_deadline(context, READ_TIMEOUT)).await {
+            context.keep(source, self.test_client(context).await?);
+            return Ok(());
+        }
+        match context.take_kept(source) {
+            Some(CheckpointedAt(at)) if at.elapsed() < CHECKPOINT_TTL => context.keep(source, CheckpointedAt(at)),
+            _ => {
+                shorten_restart(context, primary).await?;
+                context.keep(source, CheckpointedAt(Instant::now()));
+            }
+        }
+        Ok(())
+    }
+
+    async fn test_client(&self, context: &ActionContext) -> Result<TestClient, Failure> {
+        if let Some(client) = context.take_kept(&self.0.source).filter(TestClient::is_open) {
+            return Ok(client);
+        }
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        TestClient::new(connect(&self.0.source, self.0.ca_file.as_deref(), deadline).await?, deadline).await
+    }
 }
 
 impl TryAction for CatchUp {
@@ -131,17 +179,22 @@ impl TryAction for CatchUp {
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         let (deadline, ca_file) = (call_deadline(context, READ_TIMEOUT), self.0.ca_file.as_deref());
-        let (primary, standby) =
-            tokio::try_join!(connect(&self.0.source, ca_file, deadline), connect(&self.0.url, ca_file, deadline))?;
-        if primary.is_in_recovery(deadline).await? {
-            if let Some(held) = HeldPrimary::fetch(&primary, deadline).await? {
-                return Ok(compare_with_held(&standby, &primary, held, deadline).await?);
+        let PostgresCatchUp { url, source, .. } = &self.0;
+        let standby = resume(context, url, ca_file, deadline).await?;
+        let verified = match context.take_kept::<Reported>(source) {
+            Some(report) if report.at.elapsed() < REPORT_TTL => {
+                let verified = compare_with_end(&standby, &report.end, deadline).await?;
+                context.keep(source, report);
+                verified
             }
-        } else if StandbyNames::fetch(&primary, deadline).await?.is_fenced()
-            && !is_commit_held(&primary, connect(&self.0.source, ca_file, deadline).await?, deadline).await?
-        {
-            return Ok(Verified::NotYet { evidence: "the fenced primary still acknowledges commits".into() });
-        }
-        Ok(wait_for_standby(&standby, &primary, deadline).await?)
+            _ => {
+                let primary = resume(context, source, ca_file, deadline).await?;
+                let verified = Box::pin(self.compare(context, &standby, &primary)).await?;
+                context.keep(source, primary);
+                verified
+            }
+        };
+        context.keep(url, standby);
+        Ok(verified)
     }
 }

@@ -2,6 +2,7 @@
 
 pub(super) mod agent_fence;
 pub(crate) mod catch_up;
+mod fence_test;
 pub(super) mod part;
 pub(super) mod rejoin;
 pub(super) mod settings;

@@ -26,7 +26,7 @@ use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext,
 use kernel::model::{Applied, Aspect, Finding, Observed, Readiness, Verified};
 
 /// Time allowed for asking the server whether it has a manager. It may hang.
-const MANAGER_TIMEOUT: Duration = Duration::from_secs(2);
+const MANAGER_TIMEOUT: Duration = Duration::from_secs(3);
 const NO_AGENT: &str = "only `failoverd agent` on its machine can make it a standby; set `agent`, or do it by hand";
 
 /// Makes a server a standby through its agent.

@@ -6,8 +6,8 @@ use redis::aio::MultiplexedConnection;
 use redis::{Cmd, cmd};
 use serde_json::Value;
 
-use crate::redis::client::{connect, query};
-use crate::redis::epoch::WriteOrder;
+use crate::redis::client::{connect, query, resume};
+use crate::redis::epoch::{StoredEpoch, WriteOrder};
 use crate::redis::readiness::{Check, OF_PROMOTION};
 use crate::redis::replication::{Role, fetch_role, parse_info};
 use crate::redis::reprotect::min_replicas;
@@ -26,10 +26,38 @@ pub struct Promote {
     params: RedisPromote,
 }
 
+/// What a promotion needs to know of its server.
+struct ServerState {
+    role: Role,
+    is_fenced: bool,
+    /// See [`Promote::to_suspend`].
+    unmet: Option<u64>,
+    /// A server that needs no promotion may have any value in the key.
+    epoch: Result<StoredEpoch, Failure>,
+}
+
 impl Promote {
     /// Creates the action.
     pub fn new(params: RedisPromote) -> Self {
         Self { params }
+    }
+
+    /// Reads the state, usually in one round trip. Fails for a replica whose dataset is incomplete.
+    async fn inspect(&self, server: &mut MultiplexedConnection, deadline: Instant) -> Result<ServerState, Failure> {
+        let [mut for_role, mut for_fence, mut for_replicas, mut for_epoch] = std::array::from_fn(|_| server.clone());
+        let everything = cmd("INFO").arg("everything").to_owned();
+        let (role, is_fenced, unmet, epoch, info) = tokio::join!(
+            fetch_role(&mut for_role, deadline),
+            write_block::is_set(&mut for_fence, deadline),
+            self.to_suspend(&mut for_replicas, deadline),
+            epoch::read_epoch(&mut for_epoch, deadline),
+            query::<String>(server, &everything, deadline),
+        );
+        let role = role?;
+        if let Role::Replica { link, .. } = &role {
+            check_dataset_by(server, &info?, link, deadline).await?;
+        }
+        Ok(ServerState { role, is_fenced: is_fenced?, unmet: unmet?, epoch })
     }
 
     /// Returns the number of `min-replicas-to-write`, if this step has to suspend it.
@@ -45,8 +73,17 @@ pub(crate) async fn check_dataset(
     link: &str,
     deadline: Instant,
 ) -> Result<(), Failure> {
-    let text: String = query(connection, cmd("INFO").arg("everything"), deadline).await?;
-    let data = parse_info(&text);
+    let info: String = query(connection, cmd("INFO").arg("everything"), deadline).await?;
+    check_dataset_by(connection, &info, link, deadline).await
+}
+
+async fn check_dataset_by(
+    connection: &mut MultiplexedConnection,
+    info: &str,
+    link: &str,
+    deadline: Instant,
+) -> Result<(), Failure> {
+    let data = parse_info(info);
     if data.loading {
         return Err(Failure::retryable("redis: it is loading its data from disk"));
     }
@@ -104,36 +141,32 @@ impl TryAction for Promote {
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let deadline = call_deadline(context, READ_TIMEOUT);
-        let mut connection = connect(&self.params.url, deadline).await?;
-        let role = fetch_role(&mut connection, deadline).await?;
+        let mut connection = resume(context, &self.params.url, deadline).await?;
+        let ServerState { role, is_fenced, unmet, epoch } = self.inspect(&mut connection, deadline).await?;
+        context.keep(&self.params.url, connection);
         let evidence = role.describe();
-        let Role::Replica { host, port, link, .. } = role else {
-            if !write_block::is_set(&mut connection, deadline).await?
-                && self.to_suspend(&mut connection, deadline).await?.is_none()
-            {
-                return Ok(Observed::Done { evidence });
+        let observed = match role {
+            Role::Master { .. } if !is_fenced && unmet.is_none() => return Ok(Observed::Done { evidence }),
+            Role::Master { .. } => {
+                Observed::NotDone { evidence: format!("{evidence}, and refuses writes"), before: Value::Null }
             }
-            epoch::check(context, &mut connection, deadline).await?;
-            return Ok(Observed::NotDone { evidence: format!("{evidence}, and refuses writes"), before: Value::Null });
+            Role::Replica { host, port, .. } => {
+                Observed::NotDone { evidence, before: serde_json::json!({ "host": host, "port": port }) }
+            }
         };
-        check_dataset(&mut connection, &link, deadline).await?;
-        epoch::check(context, &mut connection, deadline).await?;
-        Ok(Observed::NotDone { evidence, before: serde_json::json!({ "host": host, "port": port }) })
+        epoch?.check(context)?;
+        Ok(observed)
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let mut connection = connect(&self.params.url, deadline).await?;
-        let is_fenced = write_block::is_set(&mut connection, deadline).await?;
-        let unmet = self.to_suspend(&mut connection, deadline).await?;
-        match fetch_role(&mut connection, deadline).await? {
-            Role::Replica { link, .. } => check_dataset(&mut connection, &link, deadline).await?,
-            Role::Master { .. } if is_fenced || unmet.is_some() => {}
-            Role::Master { .. } => return Err(Failure::retryable("it is master already").into()),
-        }
+        let mut connection = resume(context, &self.params.url, deadline).await?;
+        let ServerState { role, is_fenced, unmet, epoch } = self.inspect(&mut connection, deadline).await?;
         if is_fenced || unmet.is_some() {
-            epoch::check(context, &mut connection, deadline).await?;
+            epoch?.check(context)?;
             write_block::lift(context, &mut connection, deadline).await?;
+        } else if let Role::Master { .. } = role {
+            return Err(Failure::retryable("it is master already").into());
         }
         let mut notes = match unmet {
             Some(required) => min_replicas::suspend(context, &mut connection, required, deadline).await?,
@@ -144,6 +177,7 @@ impl TryAction for Promote {
         if self.params.rewrite_config {
             notes += &write_block::rewrite_config(context, &mut connection, deadline).await;
         }
+        context.keep(&self.params.url, connection);
         Ok(Applied::Accepted { evidence: format!("REPLICAOF NO ONE was accepted{notes}") })
     }
 
@@ -155,7 +189,7 @@ impl TryAction for Promote {
 /// Checks that a server is a master and accepts a write.
 pub(crate) async fn verify_master(context: &ActionContext, url: &SecretText) -> ActionResult<Verified> {
     let deadline = call_deadline(context, READ_TIMEOUT);
-    let mut connection = connect(url, deadline).await?;
+    let mut connection = resume(context, url, deadline).await?;
     let role = fetch_role(&mut connection, deadline).await?;
     if let Role::Replica { host, port, .. } = role {
         return Ok(Verified::NotYet { evidence: format!("it is still a replica of {host}:{port}") });

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::history::History;
 use super::settings::RedisCatchUp;
-use crate::redis::client::connect;
+use crate::redis::client::resume;
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only};
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
@@ -30,11 +30,12 @@ impl TryAction for CatchUp {
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         let deadline = call_deadline(context, READ_TIMEOUT);
         let (mut master, mut replica) =
-            tokio::try_join!(connect(&self.0.master, deadline), connect(&self.0.url, deadline))?;
-        let goal = History::fetch(&mut master, deadline).await?;
+            tokio::try_join!(resume(context, &self.0.master, deadline), resume(context, &self.0.url, deadline))?;
+        let (goal, mut reached) =
+            tokio::try_join!(History::fetch(&mut master, deadline), History::fetch(&mut replica, deadline))?;
+        context.keep(&self.0.master, master);
         let give_up = Instant::now() + MAX_LAG;
         loop {
-            let reached = History::fetch(&mut replica, deadline).await?;
             if reached.run_id == goal.run_id {
                 return Ok(Verified::Failed { reason: "both addresses lead to the same server".into() });
             }
@@ -42,14 +43,17 @@ impl TryAction for CatchUp {
                 return Ok(Verified::NotYet { evidence: "it does not replicate from this master".into() });
             }
             if reached.offset >= goal.offset {
+                context.keep(&self.0.url, replica);
                 return Ok(Verified::yes(format!("it has reached the master's offset {}", goal.offset)));
             }
             if Instant::now() >= give_up {
+                context.keep(&self.0.url, replica);
                 return Ok(Verified::NotYet {
                     evidence: format!("it is {} bytes behind", goal.offset - reached.offset),
                 });
             }
             tokio::time::sleep(POLL_INTERVAL).await;
+            reached = History::fetch(&mut replica, deadline).await?;
         }
     }
 }

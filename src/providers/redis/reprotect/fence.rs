@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::local_writes;
 use super::settings::RedisFence;
-use crate::redis::client::{connect, query};
+use crate::redis::client::{connect, query, resume};
 use crate::redis::replication::{Role, fetch_role};
 use crate::redis::{epoch, permissions, write_block};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
@@ -33,7 +33,7 @@ impl TryAction for Fence {
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let deadline = call_deadline(context, READ_TIMEOUT);
-        let mut connection = connect(&self.0.url, deadline).await?;
+        let mut connection = resume(context, &self.0.url, deadline).await?;
         let role = fetch_role(&mut connection, deadline).await?;
         let is_fenced = match role {
             Role::Master { .. } => write_block::is_set(&mut connection, deadline).await?,
@@ -43,12 +43,13 @@ impl TryAction for Fence {
             return Ok(Observed::Done { evidence: format!("{}, and refuses writes", role.describe()) });
         }
         epoch::check(context, &mut connection, deadline).await?;
+        context.keep(&self.0.url, connection);
         Ok(Observed::NotDone { evidence: role.describe(), before: json!({ "fenced": false }) })
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let mut connection = connect(&self.0.url, deadline).await?;
+        let mut connection = resume(context, &self.0.url, deadline).await?;
         epoch::check(context, &mut connection, deadline).await?;
         let change = if local_writes::are_accepted(&mut connection, deadline).await? {
             local_writes::refuse(context, &mut connection, deadline).await?;
@@ -58,17 +59,19 @@ impl TryAction for Fence {
             format!("{} was raised", write_block::MIN_REPLICAS)
         };
         let note = write_block::rewrite_config(context, &mut connection, deadline).await;
+        context.keep(&self.0.url, connection);
         Ok(Applied::Accepted { evidence: change + &note })
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         let deadline = call_deadline(context, READ_TIMEOUT);
-        let mut connection = connect(&self.0.url, deadline).await?;
+        let mut connection = resume(context, &self.0.url, deadline).await?;
         // Deleting a missing key changes nothing, but is refused like any write.
         let key = format!("failoverd:{}", context.step);
         match query::<i64>(&mut connection, cmd("DEL").arg(key), deadline).await {
             Ok(_) => Ok(Verified::NotYet { evidence: "it still accepts writes".into() }),
             Err(failure) if matches!(failure.code.as_deref(), Some("NOREPLICAS" | "READONLY")) => {
+                context.keep(&self.0.url, connection);
                 Ok(Verified::yes(format!("a write was refused: {failure}")))
             }
             Err(failure) => Err(failure.into()),

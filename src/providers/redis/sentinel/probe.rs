@@ -1,7 +1,7 @@
 //! Probes the servers of one region, among which Sentinel may move the master.
 
 use std::sync::Mutex;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 
@@ -13,7 +13,7 @@ use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::stage::StageTracker;
-use crate::sdk::prober::{ProbeBuildError, ProbeContext};
+use crate::sdk::prober::{ProbeBuildError, ProbeContext, distance};
 use crate::sdk::sync::lock;
 use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
@@ -66,7 +66,7 @@ fn select(observations: &[ProbeObservation], last_master: &mut Option<LastMaster
 
 async fn attempt_within(server: &Redis, timeout: Duration) -> ProbeObservation {
     let stage = StageTracker::default();
-    let observation = tokio::time::timeout(timeout, stage.scope(Prober::attempt(server))).await;
+    let observation = distance::timeout_at(Instant::now() + timeout, stage.scope(Prober::attempt(server))).await;
     observation.unwrap_or_else(|_| stage.timed_out(timeout).into())
 }
 

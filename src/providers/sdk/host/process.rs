@@ -126,56 +126,88 @@ pub fn execute(
 /// # Errors
 /// Returns [`Failure`] if the program could not be started.
 pub async fn run(program: &Program, success: &[u8], deadline: Instant) -> Result<ExecOutput, Failure> {
-    let now = Instant::now();
-    if now >= deadline {
+    if Instant::now() >= deadline {
         return Err(Failure::retryable("not started: no time is left"));
     }
-    let quarter = (deadline - now) / 4;
-    let grace = program.grace.min(quarter);
-    let (mut child, mut tree) = spawn(program)?;
-    let (out, err) = (Arc::default(), Arc::default());
-    let (limit, retain) = (program.output_limit, program.keep);
-    let pipes = (child.stdin.take(), child.stdout.take(), child.stderr.take());
-    let io = async {
-        let write = async {
-            if let (Some(mut pipe), Some(text)) = (pipes.0, &program.stdin) {
-                // The program is free not to read all of its input.
-                let _written = pipe.write_all(text.as_bytes()).await;
-            }
-        };
-        tokio::join!(write, drain(pipes.1, limit, retain, &out), drain(pipes.2, limit, retain, &err));
+    let running = Running { success, ..spawn(program)? };
+    running.finish(Capture { limit: program.output_limit, keep: program.keep }, deadline).await
+}
+
+/// How much is retained of each output stream.
+#[derive(Clone, Copy)]
+pub(crate) struct Capture {
+    pub(crate) limit: usize,
+    pub(crate) keep: Retain,
+}
+
+/// A program that has started. Dropping it kills its process group.
+pub(crate) struct Running<'a> {
+    /// The pipes that the caller takes from it are not captured.
+    pub(crate) child: Child,
+    tree: ProcessTree,
+    stdin: Option<&'a str>,
+    grace: Duration,
+    /// The exit codes after which marked descendants may live on.
+    success: &'a [u8],
+}
+
+impl Running<'_> {
+    /// Starts an [`isolated_command`]. What it leaves behind at its exit, such as a server, keeps running.
+    pub(crate) fn start(command: &mut Command) -> std::io::Result<Self> {
+        let child = command.kill_on_drop(true).spawn()?;
+        let tree = ProcessTree { leader: group_leader(&child), marker: None, keep_alive: false };
+        Ok(Self { child, tree, stdin: None, grace: Duration::ZERO, success: &[] })
     }
-    .fuse();
-    tokio::pin!(io);
-    let exit = tokio::select! {
-        exit = wait_for_exit(&mut child, &mut io) => Some(exit),
-        () = tokio::time::sleep_until((deadline - grace).into()) => None,
-    };
-    let termination = if let Some(status) = exit {
-        tree.leader = None;
-        let status = status.map_err(|error| Failure::unknown(format!("it is not known how it ended: {error}")))?;
-        // Wait only briefly for remaining output: any process that still holds the pipes is a descendant.
-        if !io.is_terminated() {
-            let _held_open = tokio::time::timeout(OUTPUT_DRAIN_TIMEOUT.min(quarter), &mut io).await;
+
+    /// Waits for its exit, and kills it at `deadline`.
+    pub(crate) async fn finish(self, capture: Capture, deadline: Instant) -> Result<ExecOutput, Failure> {
+        let Self { mut child, mut tree, stdin, grace, success } = self;
+        let quarter = deadline.saturating_duration_since(Instant::now()) / 4;
+        let grace = grace.min(quarter);
+        let (out, err) = (Arc::default(), Arc::default());
+        let Capture { limit, keep: retain } = capture;
+        let pipes = (child.stdin.take(), child.stdout.take(), child.stderr.take());
+        let io = async {
+            let write = async {
+                if let (Some(mut pipe), Some(text)) = (pipes.0, stdin) {
+                    // The program is free not to read all of its input.
+                    let _written = pipe.write_all(text.as_bytes()).await;
+                }
+            };
+            tokio::join!(write, drain(pipes.1, limit, retain, &out), drain(pipes.2, limit, retain, &err));
         }
-        let termination = to_termination(status);
-        tree.keep_alive = matches!(termination, Termination::Code(code) if success.iter().any(|success_code| i32::from(*success_code) == code));
-        termination
-    } else {
-        if !grace.is_zero() {
-            tree.signal(Signal::TERM);
-        }
-        let exited = tokio::time::timeout_at(deadline.into(), wait_after_sigterm(&mut child, &mut io)).await;
-        tree.signal(Signal::KILL);
-        if exited.is_err() {
-            // A process stuck in the kernel may outlive SIGKILL for a while. It is then reaped later.
-            let _reaped = tokio::time::timeout(OUTPUT_DRAIN_TIMEOUT, child.wait()).await;
-        }
-        tree.leader = None;
-        Termination::Killed
-    };
-    drop(tree);
-    Ok(ExecOutput { ending: termination, out: snapshot(&out), err: snapshot(&err) })
+        .fuse();
+        tokio::pin!(io);
+        let exit = tokio::select! {
+            exit = wait_for_exit(&mut child, &mut io) => Some(exit),
+            () = tokio::time::sleep_until((deadline - grace).into()) => None,
+        };
+        let termination = if let Some(status) = exit {
+            tree.leader = None;
+            let status = status.map_err(|error| Failure::unknown(format!("it is not known how it ended: {error}")))?;
+            // Wait only briefly for remaining output: any process that still holds the pipes is a descendant.
+            if !io.is_terminated() {
+                let _held_open = tokio::time::timeout(OUTPUT_DRAIN_TIMEOUT.min(quarter), &mut io).await;
+            }
+            let termination = to_termination(status);
+            tree.keep_alive = matches!(termination, Termination::Code(code) if success.iter().any(|success_code| i32::from(*success_code) == code));
+            termination
+        } else {
+            if !grace.is_zero() {
+                tree.signal(Signal::TERM);
+            }
+            let exited = tokio::time::timeout_at(deadline.into(), wait_after_sigterm(&mut child, &mut io)).await;
+            tree.signal(Signal::KILL);
+            if exited.is_err() {
+                // A process stuck in the kernel may outlive SIGKILL for a while. It is then reaped later.
+                let _reaped = tokio::time::timeout(OUTPUT_DRAIN_TIMEOUT, child.wait()).await;
+            }
+            tree.leader = None;
+            Termination::Killed
+        };
+        drop(tree);
+        Ok(ExecOutput { ending: termination, out: snapshot(&out), err: snapshot(&err) })
+    }
 }
 
 /// Waits for the program to exit while servicing its pipes.
@@ -222,7 +254,7 @@ fn snapshot(shared: &SharedOutput) -> CapturedOutput {
     shared.lock().unwrap_or_else(PoisonError::into_inner).clone()
 }
 
-fn spawn(program: &Program) -> Result<(Child, ProcessTree), Failure> {
+fn spawn(program: &Program) -> Result<Running<'_>, Failure> {
     static COUNT: AtomicU64 = AtomicU64::new(0);
     let Some((path, arguments)) = program.argv.split_first() else {
         return Err(Failure::refused("no program is named"));
@@ -235,11 +267,10 @@ fn spawn(program: &Program) -> Result<(Child, ProcessTree), Failure> {
         .envs(&program.env)
         .env(MARKER_VARIABLE, &marker)
         .current_dir(&program.directory)
-        .stdin(if program.stdin.is_some() { Stdio::piped() } else { Stdio::null() })
-        .kill_on_drop(true);
-    let child = command.spawn().map_err(|error| spawn_failure(&program.directory, path, &error))?;
-    let leader = group_leader(&child);
-    Ok((child, ProcessTree { leader, marker, keep_alive: false }))
+        .stdin(if program.stdin.is_some() { Stdio::piped() } else { Stdio::null() });
+    let mut running = Running::start(&mut command).map_err(|error| spawn_failure(&program.directory, path, &error))?;
+    running.tree.marker = Some(marker);
+    Ok(Running { stdin: program.stdin.as_deref(), grace: program.grace, ..running })
 }
 
 /// Returns a command with an empty environment, piped output and its own process group, run as the given UID and GID.
@@ -254,7 +285,7 @@ pub(crate) fn isolated_command(path: impl AsRef<std::ffi::OsStr>, ids: Option<(u
 }
 
 /// Returns the ID of the process group of a child that was spawned from [`isolated_command`].
-pub(crate) fn group_leader(child: &Child) -> Option<Pid> {
+fn group_leader(child: &Child) -> Option<Pid> {
     child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw)
 }
 
@@ -282,7 +313,7 @@ pub(crate) fn spawn_failure(directory: &Path, path: &str, error: &std::io::Error
 struct ProcessTree {
     /// The process group leader, while its PID cannot have been reused.
     leader: Option<Pid>,
-    marker: String,
+    marker: Option<String>,
     keep_alive: bool,
 }
 
@@ -292,7 +323,7 @@ impl ProcessTree {
         if let Some(leader) = self.leader {
             let _signalled = rustix::process::kill_process_group(leader, signal);
         }
-        let strays = find_marked_processes(&self.marker);
+        let strays = self.marker.as_deref().map(find_marked_processes).unwrap_or_default();
         for pid in &strays {
             let _signalled = rustix::process::kill_process(*pid, signal);
         }

@@ -11,13 +11,14 @@ use futures::stream::FuturesUnordered;
 use hyper::Uri;
 use hyper_util::rt::TokioIo;
 use rustix::io::Errno;
-use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
+use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with, sockopt};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio_util::either::Either;
 
 use super::CONNECT_TIMEOUT;
 use super::resolver::{LOOKUP_TIMEOUT, ResolveError, Resolver};
+use crate::sdk::prober::distance;
 use crate::sdk::prober::stage::{Stage, in_stage};
 
 /// Delay before the next address is tried (RFC 8305, section 5). After the last address the first is tried again,
@@ -106,7 +107,9 @@ async fn connect(address: SocketAddr) -> (SocketAddr, io::Result<TcpStream>) {
 pub async fn dial(host: &str, port: u16, timeout: Duration) -> io::Result<TcpStream> {
     let addresses = in_stage(Stage::Resolver, Resolver::system().lookup_port(host, port, LOOKUP_TIMEOUT)).await?;
     let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "none of its addresses answers in time");
-    tokio::time::timeout(timeout, race(&addresses)).await.map_err(timed_out)?.map_err(|errors| {
+    let connected = tokio::time::timeout(timeout, race(&addresses)).await.map_err(timed_out)?;
+    distance::record_answer();
+    connected.inspect(enable_keepalive).map_err(|errors| {
         // A refusal says more than a missing route for the other address family.
         let is_local = |error: &io::Error| {
             matches!(error.kind(), io::ErrorKind::NetworkUnreachable | io::ErrorKind::AddrNotAvailable)
@@ -116,6 +119,15 @@ pub async fn dial(host: &str, port: u16, timeout: Duration) -> io::Result<TcpStr
             None => ResolveError::NotFound(host.to_owned()).into(),
         }
     })
+}
+
+/// A connection is tested after this much silence, and again at this interval. Linux would wait for two hours.
+pub(crate) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
+
+fn enable_keepalive(stream: &TcpStream) {
+    let _best_effort = sockopt::set_tcp_keepidle(stream, KEEPALIVE_INTERVAL)
+        .and(sockopt::set_tcp_keepintvl(stream, KEEPALIVE_INTERVAL))
+        .and(sockopt::set_socket_keepalive(stream, true));
 }
 
 /// A failed connection to one address.

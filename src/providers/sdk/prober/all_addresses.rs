@@ -3,11 +3,12 @@
 
 use std::future::Future;
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 
 use super::classify::ProbeError;
+use super::distance;
 use kernel::model::{Cause, CauseKind, HumanDuration, ProbeObservation};
 
 /// The percentage of the attempt's timeout that each address gets, so that a hung address cannot prevent a result for
@@ -25,8 +26,9 @@ where
     F: Future<Output = Result<Duration, ProbeError>>,
 {
     let per_address_timeout = timeout * TIMEOUT_PERCENT / 100;
+    let deadline = Instant::now() + per_address_timeout;
     let checks = addresses.iter().map(|address| {
-        let check = tokio::time::timeout(per_address_timeout, check(*address));
+        let check = distance::timeout_at(deadline, check(*address));
         async move {
             let timed_out = || {
                 ProbeError::target(

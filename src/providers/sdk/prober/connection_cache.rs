@@ -12,7 +12,7 @@
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -36,8 +36,8 @@ pub struct ConnectionCache<C> {
 enum Slot<C> {
     Empty,
     Idle(CachedConnection<C>),
-    /// The newest attempt took the connection and has not put one back.
-    Lent,
+    /// The newest attempt took the connection and has not put one back. It may still be using it.
+    Lent(Weak<()>),
     /// The attempt before the newest took the connection and did not put one back.
     Lost,
     /// No connection is cached for this many successful attempts.
@@ -49,6 +49,8 @@ pub struct CachedConnection<C> {
     /// The client handle.
     pub client: C,
     uses: u32,
+    /// Exists as long as the connection does.
+    token: Arc<()>,
     opened: Instant,
     closed: Arc<AtomicBool>,
     idle: Arc<AtomicBool>,
@@ -71,8 +73,12 @@ impl<C> ConnectionCache<C> {
     pub fn take(&self) -> Option<CachedConnection<C>> {
         let mut slot = self.lock();
         let (next, connection) = match std::mem::replace(&mut *slot, Slot::Empty) {
-            Slot::Idle(connection) if connection.is_usable() => (Slot::Lent, Some(connection)),
-            Slot::Lent => (Slot::Lost, None),
+            Slot::Idle(connection) if connection.is_usable() => {
+                (Slot::Lent(Arc::downgrade(&connection.token)), Some(connection))
+            }
+            // Attempts at a distance often overlap.
+            Slot::Lent(token) if token.strong_count() > 0 => (Slot::Lent(token), None),
+            Slot::Lent(_) => (Slot::Lost, None),
             Slot::Suspended(attempts) => (Slot::Suspended(attempts), None),
             Slot::Empty | Slot::Idle(_) | Slot::Lost => (Slot::Empty, None),
         };
@@ -97,6 +103,7 @@ impl<C> ConnectionCache<C> {
         CachedConnection {
             client,
             uses: 0,
+            token: Arc::default(),
             opened: Instant::now(),
             closed,
             idle,

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU8, AtomicU16, Ordering};
 use std::time::Duration;
 
 use super::classify::ProbeError;
+use super::distance;
 use kernel::model::{CauseKind, HumanDuration};
 
 /// The operation that an attempt is waiting for.
@@ -110,7 +111,11 @@ impl StageTracker {
 /// Awaits `work` in `stage`, then restores the previous stage. Outside a tracker's scope it only awaits `work`.
 pub async fn in_stage<F: Future>(stage: Stage, work: F) -> F::Output {
     let previous = STAGE.try_with(|tracker| tracker.stage.swap(stage as u8, Ordering::Relaxed)).ok();
-    let output = work.await;
+    let mut work = std::pin::pin!(work);
+    let output = if stage == Stage::Handshake { distance::exchanges(&mut work).await } else { work.await };
+    if matches!(stage, Stage::Resolver | Stage::Connect) {
+        distance::record_answer();
+    }
     if let Some(previous) = previous {
         let _ = STAGE.try_with(|tracker| tracker.stage.store(previous, Ordering::Relaxed));
     }

@@ -1,5 +1,6 @@
 //! The trait through which the daemon executes a step, and the context that it passes.
 
+use std::any::Any;
 use std::future::ready;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,6 +10,7 @@ use serde_json::Value;
 use super::authority::{Authority, Denied};
 use super::error::ActionError;
 use super::permit::Permit;
+use crate::sdk::config::SecretText;
 use kernel::model::{Applied, Blocker, Epoch, Finding, Observed, RunId, StepName, Verified};
 
 pub(super) const CANNOT_BE_UNDONE: &str = "this action cannot be undone";
@@ -79,6 +81,18 @@ impl ActionContext {
     /// Returns the start of the call, if the executor has made it. A call may build its action anew for each poll.
     pub(crate) fn call_start(&self) -> Option<Instant> {
         self.authority.call_state().map(|call| call.started)
+    }
+
+    /// Leaves a value, such as a session, for the run's next phase on this server. Outside a run it is dropped.
+    pub(crate) fn keep<T: Any + Send>(&self, server: &SecretText, value: T) {
+        if let Some((call, run)) = self.authority.call_state().zip(self.run.as_ref()) {
+            call.kept.put(run, server, value);
+        }
+    }
+
+    /// Takes what an earlier phase has left with [`Self::keep`].
+    pub(crate) fn take_kept<T: Any>(&self, server: &SecretText) -> Option<T> {
+        self.authority.call_state()?.kept.take(self.run.as_ref()?, server)
     }
 
     /// Returns the time remaining until the deadline.

@@ -1,8 +1,9 @@
 //! What the executor and an action share during one call.
 
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
+use super::kept::Kept;
 use crate::sdk::sync::lock;
 use kernel::model::Blocker;
 
@@ -12,13 +13,14 @@ use kernel::model::Blocker;
 #[doc(hidden)]
 pub struct CallState {
     pub(super) started: Instant,
+    pub(super) kept: Arc<Kept>,
     blocker: Mutex<Option<Blocker>>,
 }
 
 #[doc(hidden)]
 impl CallState {
-    pub fn start() -> Self {
-        Self { started: Instant::now(), blocker: Mutex::default() }
+    pub fn start(kept: Arc<Kept>) -> Self {
+        Self { started: Instant::now(), kept, blocker: Mutex::default() }
     }
 
     pub(super) fn set_blocker(&self, blocker: Blocker) {

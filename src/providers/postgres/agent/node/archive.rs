@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use super::server::{QUERY_TIMEOUT, Server};
 use super::source::Source;
 use super::state::{Backlog, StateFile};
-use super::stranded;
-use crate::postgres::client::{Session, connect};
+use super::{peers, stranded};
+use crate::postgres::client::Session;
 use crate::sdk::clients::Failure;
 
 /// Selects the first segment that a primary, or a former one, has not archived. Empty if it is neither, or keeps no
@@ -58,9 +58,9 @@ impl<'a> Handover<'a> {
     }
 
     /// Records how far the primary of a standby has archived.
-    pub(super) async fn follow(&mut self, peer: &str) {
+    pub(super) async fn follow(&mut self, peer: &str, primary: &Session) {
         if self.is_due()
-            && let Some(first) = self.first_unarchived(peer).await
+            && let Ok(first) = primary.query_value(FIRST_UNARCHIVED, Instant::now() + QUERY_TIMEOUT).await
         {
             let backlog = (!first.is_empty()).then(|| Backlog { peer: peer.to_owned(), first });
             self.state.update(|state| state.archive_backlog = backlog);
@@ -68,8 +68,7 @@ impl<'a> Handover<'a> {
     }
 
     async fn first_unarchived(&self, peer: &str) -> Option<String> {
-        let (url, deadline) = (self.server.settings.peers.get(peer)?, Instant::now() + QUERY_TIMEOUT);
-        connect(url, None, deadline).await.ok()?.query_value(FIRST_UNARCHIVED, deadline).await.ok()
+        peers::ask(self.server.settings.peers.get(peer)?, FIRST_UNARCHIVED).await.ok()
     }
 
     /// Has a promoted server archive what its predecessor may not have.
@@ -166,7 +165,7 @@ pub(super) async fn upload_rest(server: &Server, end: &str, successor: &Source) 
     let (command, deadline) =
         (server.setting("archive_command").await.unwrap_or_default(), Instant::now() + UPLOAD_TIME);
     while let Some(name) = rest.first().filter(|_| !command.is_empty()) {
-        let script = format!("cd \"$0\" || exit\n{}", fill_in(&command, name));
+        let script = format!("cd \"$0\" || exit\n{}", fill_in(&command, name, &format!("pg_wal/{name}")));
         let arguments = vec!["-c".into(), script.into(), server.data_dir.path().into()];
         let upload = server.run("/bin/sh".into(), arguments, deadline.saturating_duration_since(Instant::now()));
         if !upload.await.is_ok_and(|process| process.well) {
@@ -183,9 +182,9 @@ pub(super) async fn upload_rest(server: &Server, end: &str, successor: &Source) 
     Some(format!("The WAL archive may lack {first} to {last}, so take a new base backup; {place}"))
 }
 
-/// Replaces the placeholders of `archive_command`.
-fn fill_in(command: &str, segment: &str) -> String {
-    let parts = command.split("%%").map(|part| part.replace("%p", &format!("pg_wal/{segment}")).replace("%f", segment));
+/// Replaces the placeholders of `archive_command` or `restore_command`.
+pub(super) fn fill_in(command: &str, segment: &str, path: &str) -> String {
+    let parts = command.split("%%").map(|part| part.replace("%p", path).replace("%f", segment));
     parts.collect::<Vec<_>>().join("%")
 }
 
@@ -195,6 +194,6 @@ mod tests {
 
     #[test]
     fn placeholders_are_replaced_as_postgresql_does() {
-        assert_eq!(fill_in("cp %p /wal/$(date +%%f)/%f", "01"), "cp pg_wal/01 /wal/$(date +%f)/01");
+        assert_eq!(fill_in("cp %p /wal/$(date +%%f)/%f", "01", "pg_wal/01"), "cp pg_wal/01 /wal/$(date +%f)/01");
     }
 }

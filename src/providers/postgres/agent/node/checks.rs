@@ -7,11 +7,10 @@ use futures::future::join_all;
 use rustix::fs::{Access, access};
 
 use super::server::{QUERY_TIMEOUT, Server};
-use super::slots;
 use super::state::Slot;
-use super::{stranded, synchronous};
+use super::{slots, stranded, synchronous};
 use crate::postgres::agent::protocol::Checks;
-use crate::postgres::client::connect;
+use crate::postgres::client::connect_unless_silent;
 use crate::postgres::client::programs::{Program, Target};
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::config::SecretText;
@@ -23,7 +22,8 @@ pub(super) async fn run(server: &Server) -> Checks {
     let names = server.query(sql, QUERY_TIMEOUT).await.ok().flatten().unwrap_or_default();
     let failover_slots: Vec<Slot> = names.split_whitespace().map(|name| Slot::Logical(name.to_owned())).collect();
     let peers = &server.settings.peers;
-    let results = join_all(peers.values().map(|url| check_peer(server, url, &failover_slots))).await;
+    let results = join_all(peers.values().map(|url| check_peer(server, url, &failover_slots)));
+    let (results, peer_names) = tokio::join!(results, synchronous::peer_names(server));
     let (mut checks, mut missing) = (Checks::default(), BTreeSet::new());
     for (region, result) in peers.keys().zip(results) {
         match result {
@@ -41,7 +41,7 @@ pub(super) async fn run(server: &Server) -> Checks {
     checks.unsynchronized_slots.extend(missing);
     checks.bypassed_unit = server.bypassed_unit();
     if checks.unknown.is_empty() && checks.problems.is_empty() {
-        checks.peer_names = Some(synchronous::peer_names(server).await);
+        checks.peer_names = Some(peer_names);
     }
     checks.lack_of_room = tokio::time::timeout(TIMEOUT, stranded::lack_of_room(server)).await.unwrap_or_default();
     checks
@@ -60,16 +60,17 @@ async fn check_peer(server: &Server, url: &SecretText, slots: &[Slot]) -> Result
     {
         return Err(Failure::refused(format!("it cannot run {program}, which `postgres.start` names")));
     }
+    let peer = connect_unless_silent(url, TIMEOUT).await?;
     let deadline = Instant::now() + TIMEOUT;
-    let peer = connect(url, None, deadline).await?;
     let sql = "SELECT has_function_privilege('pg_read_binary_file(text, bigint, bigint, boolean)', 'EXECUTE')::text";
     if peer.query_value(sql, deadline).await? != "true" {
         return Err(Failure::refused("the user is not a superuser"));
     }
     let cluster = server.query("SELECT system_identifier FROM pg_control_system()", QUERY_TIMEOUT).await.ok().flatten();
     peer.check_cluster(cluster.as_deref(), deadline).await?;
-    try_replication(server, url, TIMEOUT).await?;
-    slots::missing_logical(slots, url).await
+    let ((), missing) =
+        tokio::try_join!(try_replication(server, url, TIMEOUT * 2), slots::missing_logical(slots, url))?;
+    Ok(missing)
 }
 
 /// Opens a replication connection as the standby would: with libpq, and as the server's user.
@@ -78,7 +79,7 @@ pub(super) async fn try_replication(server: &Server, url: &SecretText, timeout: 
     if !path.exists() {
         return Ok(());
     }
-    let url = format!("{}{}replication=true", target.url, if target.url.contains('?') { '&' } else { '?' });
+    let url = format!("{}&replication=true", target.url);
     let arguments = ["-XAtw", "-c", "IDENTIFY_SYSTEM", "-d", &url].map(Into::into).into();
     let program = Program { path, arguments, environment: target.environment(), owner: Some(server.owner()?.ids()) };
     let process = program.output(Instant::now() + timeout, Some(&target)).await?;

@@ -41,7 +41,7 @@ impl Isolation {
         self.polled_at = Some(at);
         let timeline = Role::fetch(session, at + QUERY_TIMEOUT).await?.timeline;
         let mut wal = WalEnd::fetch(session, at + QUERY_TIMEOUT).await?;
-        let peers = Peers::poll(&server.settings.peers, timeline, Instant::now() + QUERY_TIMEOUT).await;
+        let peers = Peers::poll(&server.settings.peers, timeline).await;
         let was_isolated = self.last_seen.is_some();
         if let Some(previous) = self.last_seen.take()
             && wal.may_be_within_record()

@@ -5,8 +5,9 @@ use std::time::Instant;
 
 use futures::future::try_join_all;
 
+use super::server::QUERY_TIMEOUT;
 use super::wal::format_lsn;
-use crate::postgres::client::{Session, connect};
+use crate::postgres::client::{Session, connect_unless_silent};
 use crate::postgres::replication::held::HeldPrimary;
 use crate::postgres::replication::timeline::WAL_PAGE_BYTES;
 use crate::sdk::clients::Failure;
@@ -74,17 +75,14 @@ impl WalEnd {
 }
 
 /// Fails unless the server of `session` has everything that each peer has.
-pub(super) async fn check_not_behind(
-    session: &Session,
-    peers: &BTreeMap<String, SecretText>,
-    deadline: Instant,
-) -> Result<(), Failure> {
+pub(super) async fn check_not_behind(session: &Session, peers: &BTreeMap<String, SecretText>) -> Result<(), Failure> {
     let fetch = |url| async move {
-        let peer = connect(url, None, deadline).await?;
-        Ok::<_, Failure>((WalEnd::fetch(&peer, deadline).await?, HeldPrimary::fetch(&peer, deadline).await?))
+        let peer = connect_unless_silent(url, QUERY_TIMEOUT).await?;
+        let deadline = Instant::now() + QUERY_TIMEOUT;
+        tokio::try_join!(WalEnd::fetch(&peer, deadline), HeldPrimary::fetch(&peer, deadline))
     };
     let ends = try_join_all(peers.values().map(fetch)).await?;
-    let own = WalEnd::fetch(session, deadline).await?;
+    let own = WalEnd::fetch(session, Instant::now() + QUERY_TIMEOUT).await?;
     for (region, (end, held)) in peers.keys().zip(ends) {
         if held.is_some() && end.timeline == own.timeline {
             return Err(Failure::refused(format!(

@@ -5,9 +5,12 @@ mod checks;
 mod isolation;
 mod lineage;
 mod monitor;
+mod overrides;
 mod peers;
 mod progress;
 mod rejoin;
+mod restore_command;
+mod role_settings;
 mod server;
 mod settings;
 mod slots;
@@ -15,8 +18,10 @@ mod source;
 mod state;
 mod stranded;
 mod supervisor;
+mod synchronized_slots;
 mod synchronous;
 pub(crate) mod wal;
+mod wal_retention;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -26,7 +31,9 @@ use self::monitor::Monitor;
 use self::server::{Fenced, QUERY_TIMEOUT, Server};
 use self::state::{DaemonMode, StateFile};
 use self::synchronous::Release;
-use super::protocol::{Checks, FenceState, Operation, Rejection, Response, ServerState, Status};
+use super::protocol::{Checks, FenceState, MAX_RESTART_WAIT, Operation, Rejection, Response, ServerState, Status};
+use crate::postgres::client::connect;
+use crate::postgres::replication::held::FinalPosition;
 use crate::sdk::clients::Failure;
 use crate::sdk::sync::lock;
 
@@ -97,6 +104,20 @@ impl Node {
     /// True while a fenced server is being restarted in recovery.
     pub fn is_restarting(&self) -> bool {
         self.is_restarting.load(Ordering::SeqCst)
+    }
+
+    /// Waits briefly for that restart, and returns the end of the fenced server's WAL as JSON.
+    #[doc(hidden)]
+    pub async fn final_position(&self) -> Option<String> {
+        if self.is_restarting() {
+            drop(tokio::time::timeout(MAX_RESTART_WAIT, self.changes.lock()).await.ok()?);
+        }
+        if self.state.get().fence != Some(FenceState::Confirmed) {
+            return None;
+        }
+        let deadline = Instant::now() + QUERY_TIMEOUT;
+        let session = connect(&self.server.settings.url, None, deadline).await.ok()?;
+        serde_json::to_string(&FinalPosition::fetch(&session, deadline).await.ok()??).ok()
     }
 
     /// Tries what a rejoin needs, without changing anything.

@@ -8,11 +8,13 @@ use super::archive::Handover;
 use super::isolation::{Isolation, MAX_SILENCE};
 use super::lineage::check_not_behind;
 use super::peers::{Peers, Role};
+use super::role_settings::RoleSettings;
 use super::server::{QUERY_TIMEOUT, Server};
 use super::state::{DaemonMode, State, StateFile};
+use super::synchronized_slots;
 use super::synchronous::{self, Release};
 use crate::postgres::agent::protocol::{FenceState, ServerState};
-use crate::postgres::client::Session;
+use crate::postgres::client::{Session, connect_unless_silent};
 use crate::postgres::replication::synchronous::StandbyNames;
 
 use crate::sdk::clients::Failure;
@@ -41,6 +43,9 @@ pub(super) struct Monitor<'a> {
     /// The last time that a daemon was not known to be in mode `alert-only`.
     last_armed: Instant,
     last_learned: Option<Instant>,
+    /// True if the primary of this standby has let the agent in when it last tried.
+    has_primary_answered: bool,
+    settings: RoleSettings<'a>,
     release: Release<'a>,
     archive: Handover<'a>,
     isolation: Isolation,
@@ -66,6 +71,8 @@ impl<'a> Monitor<'a> {
             standbys: 0,
             last_armed: Instant::now(),
             last_learned: None,
+            has_primary_answered: false,
+            settings: RoleSettings::new(server, state),
             release,
             archive: Handover::new(server, state),
             isolation: Isolation::default(),
@@ -89,19 +96,7 @@ impl<'a> Monitor<'a> {
                 self.resume_if_confirmed(session, &observed).await
             }
             (ServerState::Held, Some(session)) => self.resume_if_confirmed(session, &observed).await,
-            (ServerState::Standby { source }, session) => {
-                (self.last_streaming, self.last_armed) = (None, Instant::now());
-                self.state.update(|state| state.fence = None);
-                if let (Some(source), Some(session)) = (source, session)
-                    && self.last_learned.is_none_or(|at| at.elapsed() > LEARN_INTERVAL)
-                {
-                    // Readiness reports a peer that cannot be asked.
-                    let _unknown = synchronous::learn(self.server, self.state, session, source).await;
-                    self.archive.follow(source).await;
-                    self.last_learned = Some(Instant::now());
-                }
-                Ok(())
-            }
+            (ServerState::Standby { source }, Some(session)) => self.check_standby(session, source.as_deref()).await,
             // The server may only be too busy to answer, and still commit.
             (ServerState::Unresponsive { .. }, _) if self.server.is_guarded() => self.fence_if_isolated(None).await,
             _ => Ok(()),
@@ -130,10 +125,40 @@ impl<'a> Monitor<'a> {
         result
     }
 
+    async fn check_standby(&mut self, session: &Session, source: Option<&str>) -> Result<(), Failure> {
+        (self.last_streaming, self.last_armed) = (None, Instant::now());
+        self.state.update(|state| (state.fence, state.was_standby) = (None, true));
+        if let Some(source) = source
+            && self.last_learned.is_none_or(|at| at.elapsed() > LEARN_INTERVAL)
+        {
+            self.has_primary_answered = self.learn_from(source, session).await;
+            self.last_learned = Some(Instant::now());
+        }
+        if source.is_some() && self.has_primary_answered {
+            self.settings.follow(session).await
+        } else {
+            self.settings.expect_promotion(session).await
+        }
+    }
+
+    /// Records what this standby must know to take over. Returns false if its primary cannot be asked, which readiness
+    /// reports.
+    async fn learn_from(&mut self, source: &str, session: &Session) -> bool {
+        let Some(url) = self.server.settings.peers.get(source) else { return false };
+        let Ok(primary) = connect_unless_silent(url, QUERY_TIMEOUT).await else { return false };
+        let _unknown = tokio::join!(
+            synchronous::learn(self.state, session, &primary),
+            synchronized_slots::learn(self.state, &primary),
+            self.archive.follow(source, &primary)
+        );
+        true
+    }
+
     async fn check_primary(&mut self, session: &Session) -> Result<(), Failure> {
         // The server was promoted, or a person has lifted the fence.
         self.state.update(State::reset_for_primary);
-        let armed = self.arm(session).await.and(self.archive.lead(session).await);
+        let settled = self.settings.lead(session).await;
+        let armed = self.arm(session).await.and(self.archive.lead(session).await).and(settled);
         if self.may_go_on_alone() && self.isolation.track(self.server, session).await? {
             tracing::warn!("neither the daemon nor every peer answers: the server goes on taking writes");
         }
@@ -196,7 +221,7 @@ impl<'a> Monitor<'a> {
             Some(session) => Role::fetch(session, deadline).await.map_or(u32::MAX, |role| role.timeline),
             None => u32::MAX,
         };
-        let fence = match Peers::poll(&self.server.settings.peers, timeline, deadline).await {
+        let fence = match Peers::poll_until(&self.server.settings.peers, timeline, deadline).await {
             peers if peers.covers(self.standbys) => {
                 self.last_peer_contact = Instant::now();
                 return Ok(());
@@ -228,7 +253,7 @@ impl<'a> Monitor<'a> {
         }
         let deadline = Instant::now() + QUERY_TIMEOUT;
         let timeline = Role::fetch(session, deadline).await?.timeline;
-        match Peers::poll(&self.server.settings.peers, timeline, deadline).await {
+        match Peers::poll(&self.server.settings.peers, timeline).await {
             Peers::AllBehind => {}
             Peers::TakenOver => {
                 tracing::warn!("another region has taken over: this server stays read-only until it is rejoined");
@@ -254,7 +279,7 @@ impl<'a> Monitor<'a> {
             }
         }
         if *observed == ServerState::Held {
-            check_not_behind(session, &self.server.settings.peers, Instant::now() + QUERY_TIMEOUT).await?;
+            check_not_behind(session, &self.server.settings.peers).await?;
         }
         tracing::info!("no peer has taken over: the server accepts writes again");
         self.last_peer_contact = Instant::now();

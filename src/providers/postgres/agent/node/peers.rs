@@ -5,7 +5,8 @@ use std::time::Instant;
 
 use futures::future::join_all;
 
-use crate::postgres::client::{Session, connect};
+use super::server::QUERY_TIMEOUT;
+use crate::postgres::client::{Session, connect, connect_unless_silent};
 use crate::sdk::clients::Failure;
 use crate::sdk::config::SecretText;
 
@@ -15,6 +16,11 @@ const ROLE_QUERY: &str = "SELECT (NOT r AND current_setting('default_transaction
                        FROM pg_control_recovery(), pg_control_checkpoint()) \
      ELSE ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int END)::text \
     FROM (SELECT pg_is_in_recovery() AS r) recovery";
+
+/// Logs in to a peer, which may be far away, and returns the first value of a query.
+pub(super) async fn ask(url: &SecretText, sql: &str) -> Result<String, Failure> {
+    connect_unless_silent(url, QUERY_TIMEOUT).await?.query_value(sql, Instant::now() + QUERY_TIMEOUT).await
+}
 
 /// A server's role and timeline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +50,17 @@ pub(super) enum Peers {
 }
 
 impl Peers {
-    pub(super) async fn poll(urls: &BTreeMap<String, SecretText>, own_timeline: u32, deadline: Instant) -> Self {
+    /// Waits for each peer until it has answered or fallen silent.
+    pub(super) async fn poll(urls: &BTreeMap<String, SecretText>, own_timeline: u32) -> Self {
+        let fetch = |url| async move {
+            let peer = connect_unless_silent(url, QUERY_TIMEOUT).await.ok()?;
+            Role::fetch(&peer, Instant::now() + QUERY_TIMEOUT).await.ok()
+        };
+        Self::classify(&join_all(urls.values().map(fetch)).await, own_timeline)
+    }
+
+    /// Like [`Self::poll`], for a fence that is due at a fixed time.
+    pub(super) async fn poll_until(urls: &BTreeMap<String, SecretText>, own_timeline: u32, deadline: Instant) -> Self {
         let fetch = |url| async move { Role::fetch(&connect(url, None, deadline).await.ok()?, deadline).await.ok() };
         Self::classify(&join_all(urls.values().map(fetch)).await, own_timeline)
     }

@@ -36,7 +36,7 @@ pub(super) const AUTO_CONF: &str = "postgresql.auto.conf";
 /// Keeps a checkpoint from recycling the WAL that a rejoin counts and rewinds. The odd value identifies the line.
 const KEEP_WAL: &str = "wal_keep_size = '1048575MB'\n";
 
-/// Timeout of a query to the local server.
+/// Timeout of a query, and of each answer in a login to a peer.
 pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time allowed for a fence by SQL, after which the server is stopped.
 const FENCE_TIMEOUT: Duration = Duration::from_secs(3);

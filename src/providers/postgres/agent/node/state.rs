@@ -50,6 +50,10 @@ pub(super) struct State {
     pub(super) standby_name: Option<String>,
     /// `synchronous_standby_names` of the primary that waited for this server, until this one waits in its turn.
     pub(super) inherited_names: Option<String>,
+    /// True from the time that the server is a standby until its settings have followed its promotion.
+    pub(super) was_standby: bool,
+    /// True if the logical consumers of this standby's primary wait for a standby.
+    pub(super) has_synchronized_slots: bool,
     /// What the primary of this standby had not archived when it was last asked.
     pub(super) archive_backlog: Option<Backlog>,
     /// The segments that this server archives for its predecessor, which may have archived them too.

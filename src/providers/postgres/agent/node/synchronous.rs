@@ -7,19 +7,19 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 
+use super::peers;
 use super::server::{QUERY_TIMEOUT, Server, action_context, to_failure};
 use super::state::StateFile;
 use crate::postgres::alter_system;
-use crate::postgres::client::{Session, connect};
+use crate::postgres::client::Session;
 use crate::postgres::quote::quote_literal;
 use crate::postgres::replication::facts::standby::NAME_QUERY;
 use crate::postgres::replication::synchronous::{FENCE_NAME, LEAVING, StandbyNames, mirrored};
 use crate::sdk::clients::Failure;
 use crate::sdk::sync::lock;
 
-/// Records the name of the local standby, and whether the commits of the peer `source` wait for it.
-pub(super) async fn learn(server: &Server, state: &StateFile, session: &Session, source: &str) -> Result<(), Failure> {
-    let Some(url) = server.settings.peers.get(source) else { return Ok(()) };
+/// Records the name of the local standby, and whether the commits of its primary wait for it.
+pub(super) async fn learn(state: &StateFile, session: &Session, primary: &Session) -> Result<(), Failure> {
     let deadline = Instant::now() + QUERY_TIMEOUT;
     let name = session.query_value(NAME_QUERY, deadline).await?;
     // A primary that has only just got its standby back may not wait for it yet.
@@ -31,7 +31,7 @@ pub(super) async fn learn(server: &Server, state: &StateFile, session: &Session,
         quote_literal(&name)
     );
     state.update(|state| state.standby_name = Some(name));
-    let names = connect(url, None, deadline).await?.query_value(&sql, deadline).await?;
+    let names = primary.query_value(&sql, deadline).await?;
     state.update(|state| state.inherited_names = Some(names));
     Ok(())
 }
@@ -70,10 +70,11 @@ pub(super) async fn restore(
 
 /// Returns the names under which the peers stream.
 pub(super) async fn peer_names(server: &Server) -> Vec<String> {
-    let deadline = Instant::now() + QUERY_TIMEOUT;
-    let fetch =
-        |url| async move { connect(url, None, deadline).await.ok()?.query_value(NAME_QUERY, deadline).await.ok() };
-    join_all(server.settings.peers.values().map(fetch)).await.into_iter().flatten().collect()
+    join_all(server.settings.peers.values().map(|url| peers::ask(url, NAME_QUERY)))
+        .await
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 /// Selects the start of the newest query of a `postgres` probe.

@@ -20,6 +20,11 @@ pub(crate) const SHOULD_STREAM_QUERY: &str = "SELECT setting <> '' AND NOT pg_is
       AND NOT EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'RecoveryApplyDelay')
     FROM pg_settings WHERE name = 'primary_conninfo' AND pg_is_in_recovery()";
 
+/// Selects whether the replay waits for what a promotion ends: a query, a pause, or the rest of a record.
+/// <https://www.postgresql.org/docs/current/monitoring-stats.html#WAIT-EVENT-TABLE>
+pub(crate) const IS_REPLAY_IDLE_QUERY: &str = "SELECT concat(wait_event_type) IN ('Lock', 'BufferPin') \
+    OR concat(wait_event) LIKE 'Recovery%' FROM pg_stat_activity WHERE backend_type = 'startup'";
+
 /// The time in which a primary answers a request for a keepalive, in seconds.
 const KEEPALIVE_MARGIN: f64 = 5.0;
 

@@ -29,7 +29,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(400);
 /// A session is replaced after this many heartbeats, so that it follows a changed address or password.
 const HEARTBEATS_PER_SESSION: u32 = 50;
 /// Timeout of a login or a heartbeat.
-const TIMEOUT: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after a server has denied a login or a mark. It may log each denial.
 const DENIAL_BACKOFF: Duration = Duration::from_secs(60);
 /// The time for which marks that cannot be read again are still reported from a server that answers its probe.

@@ -1,0 +1,72 @@
+//! What one phase of a run leaves for the next: above all its session with a server. At a distance, a login costs more
+//! than the rest of a step, and in a switchover clients wait for it.
+//!
+//! A phase keeps a session only after it has ended well, so the one that follows an error logs in afresh.
+
+use std::any::Any;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use crate::sdk::config::SecretText;
+use crate::sdk::sync::lock;
+use kernel::model::RunId;
+
+/// Firewalls forget a connection that is idle for some minutes.
+const MAX_IDLE: Duration = Duration::from_secs(120);
+/// Hundreds of services may share a server, and must not use up its connections.
+const MAX_PER_SERVER: usize = 8;
+
+/// The values of all runs, oldest first. A run has at most one of each type for each server.
+#[derive(Debug, Default)]
+#[doc(hidden)]
+pub struct Kept(Mutex<Vec<Entry>>);
+
+#[derive(Debug)]
+struct Entry {
+    run: RunId,
+    server: SecretText,
+    since: Instant,
+    value: Box<dyn Any + Send>,
+}
+
+#[doc(hidden)]
+impl Kept {
+    /// Drops the values that are old, and those of runs that have ended.
+    pub fn retain(&self, is_active: impl Fn(&RunId) -> bool) {
+        lock(&self.0).retain(|entry| entry.since.elapsed() < MAX_IDLE && is_active(&entry.run));
+    }
+
+    pub(super) fn take<T: Any>(&self, run: &RunId, server: &SecretText) -> Option<T> {
+        let mut entries = lock(&self.0);
+        let index =
+            entries.iter().position(|entry| entry.run == *run && entry.server == *server && entry.value.is::<T>())?;
+        entries.remove(index).value.downcast().ok().map(|value| *value)
+    }
+
+    pub(super) fn put<T: Any + Send>(&self, run: &RunId, server: &SecretText, value: T) {
+        self.take::<T>(run, server);
+        let mut entries = lock(&self.0);
+        if entries.iter().filter(|entry| entry.server == *server).count() < MAX_PER_SERVER {
+            let (run, server) = (run.clone(), server.clone());
+            entries.push(Entry { run, server, since: Instant::now(), value: Box::new(value) });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn value_belongs_to_one_run_and_server_while_there_is_room() {
+        let (kept, run) = (Kept::default(), |number: usize| RunId::new(format!("RUN-{number}")));
+        let [east, west] = ["east", "west"].map(|name| SecretText::Plain(name.into()));
+        for number in 0..=MAX_PER_SERVER {
+            kept.put(&run(number), &east, number);
+        }
+        kept.retain(|id| *id != run(0));
+        assert_eq!((kept.take::<usize>(&run(1), &west), kept.take::<u8>(&run(1), &east)), (None, None));
+        let taken = [0, 1, 1, MAX_PER_SERVER].map(|number| kept.take::<usize>(&run(number), &east));
+        assert_eq!(taken, [None, Some(1), None, None]);
+    }
+}
