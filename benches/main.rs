@@ -47,8 +47,6 @@ const BENCHES: [&str; 11] = [
     "years",
     "footprint",
 ];
-/// The part of `runtime` that runs then too.
-const DEFAULT_PART: &str = "thousands";
 /// The name that selects all parts of `make bench-detect`.
 const DETECTION: &str = "detection";
 /// The name that selects the parts which measure the cost of running.
@@ -90,9 +88,7 @@ fn main() -> ExitCode {
             failed = true;
         }
     }
-    let is_selected = |group: &str, part: &str| {
-        (arguments.is_empty() && part == DEFAULT_PART) || arguments.iter().any(|name| name == group || name == part)
-    };
+    let is_selected = |group: &str, part: &str| arguments.iter().any(|name| name == group || name == part);
     let builds = runtime::BUILD_PARTS.into_iter().filter(|part| is_selected(part, part));
     let costs = builds.chain(runtime::PARTS.into_iter().filter(|part| is_selected(RUNTIME, part)));
     let mut lines = Vec::new();

@@ -23,6 +23,8 @@ use crate::support::stats::{ResultsTable, Series, format_goal, format_ms};
 const TARGET_MS: f64 = 1000.0;
 /// Each takes a new cluster, and its `ttl` of 20 s, which is the least that Patroni allows.
 const PATRONI_ROUNDS: usize = 3;
+/// The round trip between the daemon and the regions in the second half of the rounds. Patroni's members stay together.
+const DISTANCE: Duration = Duration::from_millis(150);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
@@ -52,13 +54,20 @@ pub async fn bench(rounds: usize) -> Result<()> {
         for _ in 0..rounds {
             ours.record(&testbed.time_outage(fault).await?, last_check);
         }
+        testbed.set_distance(DISTANCE).await?;
+        let mut far = Times::default();
+        for _ in 0..rounds {
+            far.record(&testbed.time_outage(fault).await?, last_check);
+        }
         drop(testbed);
         for _ in 0..rounds.min(PATRONI_ROUNDS) {
             patroni.record(&lose_patronis_leader(signal).await?, Duration::ZERO);
         }
         let limit = TARGET_MS.min(patroni.beyond.median());
         goals.push(format_goal(ours.beyond.median() < limit, &format!("{name}: below {TARGET_MS} ms and Patroni")));
-        for (who, Times { total, beyond }) in [("failoverd", ours), ("reference: Patroni", patroni)] {
+        for (who, Times { total, beyond }) in
+            [("failoverd", ours), ("failoverd, 150 ms away", far), ("reference: Patroni", patroni)]
+        {
             let [median, longest, whole] = [beyond.median(), beyond.quantile(1.0), total.median()].map(format_ms);
             table.add_row(&[format!("{name}: {who}"), median, longest, whole]);
         }

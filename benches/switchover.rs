@@ -11,69 +11,95 @@ use anyhow::{Context, Result, ensure};
 use serde_json::json;
 
 use crate::fleet::child::{command, run};
+use crate::fleet::servers::mysql::Product;
 use crate::fleet::servers::patroni::{Cluster, Member, Version};
 use crate::fleet::servers::postgres::query;
 use crate::fleet::two_way::database::Database;
+use crate::fleet::two_way::mysql::MysqlPair;
 use crate::fleet::two_way::pairs::{PostgresPair, RedisPair};
 use crate::fleet::two_way::writers::{self, Writers, longest_pause};
-use crate::fleet::two_way::{TIMEOUT, Testbed, public_urls};
+use crate::fleet::two_way::{TIMEOUT, Testbed, local_urls, public_urls, set_distance};
 use crate::fleet::wait_until;
 use crate::support::harness;
 use crate::support::stats::{ResultsTable, Series, format_goal, format_ms};
 
-/// The longest acceptable pause, in milliseconds.
-const TARGET_MS: f64 = 2000.0;
+/// The round trips between the daemon or the script and the regions, and between those, in milliseconds.
+const DISTANCES: [u64; 3] = [0, 80, 150];
+/// The most round trips by which the distance may lengthen the pause.
+const MAX_ROUND_TRIPS: f64 = 8.0;
+/// The script needs new servers for each round.
+const SCRIPT_ROUNDS: usize = 3;
+
 /// Patroni takes several seconds to restart its former leader.
 const PATRONI_ROUNDS: usize = 5;
 
 /// Runs the benchmark and prints its results.
 pub async fn bench(rounds: usize) -> Result<()> {
-    let title = format!("switchover: pause in writes, {rounds} rounds");
-    let mut table = ResultsTable::new(&title, &["what", "median", "longest", "writes lost"]);
-    let (mut longest, mut goals) = (0.0_f64, Vec::new());
-    for name in ["postgres", "redis"] {
-        let (mut ours, mut script) = (Series::default(), Series::default());
-        let mut testbed = Testbed::start(harness::binary(), start(name).await?).await?;
-        for _ in 0..rounds {
-            ours.push(testbed.switch_over().await?.as_secs_f64() * 1000.0);
-        }
-        drop(testbed);
-        for _ in 0..rounds {
-            script.push(switch_by_script(name).await?.as_secs_f64() * 1000.0);
-        }
-        longest = longest.max(ours.quantile(1.0));
-        goals.push(format_goal(ours.median() <= script.median(), &format!("{name}: no longer than with the script")));
-        let mut rows = vec![("failoverd switchover", ours), ("reference: benches/switchover.sh", script)];
-        if name == "postgres" {
-            rows.push(("reference: Patroni", switch_by_patroni(rounds.min(PATRONI_ROUNDS)).await?));
-        }
-        for (label, series) in rows {
-            // A round that loses a write is an error.
-            table.add_row(&[
-                format!("{name}: {label}"),
-                format_ms(series.median()),
-                format_ms(series.quantile(1.0)),
-                "0".into(),
-            ]);
+    let title = format!("switchover: pause in writes, {rounds} rounds, none of which has lost one");
+    let mut table = ResultsTable::new(&title, &["what", "round trip", "median", "longest"]);
+    let mut goals = Vec::new();
+    let mut add_row = |what: String, distance: u64, series: &Series| {
+        table.add_row(&[what, format!("{distance} ms"), format_ms(series.median()), format_ms(series.quantile(1.0))]);
+    };
+    for name in ["postgres", "mariadb", "redis"] {
+        let ours = switch_by_daemon(name, rounds).await?;
+        for (distance, pauses) in DISTANCES.into_iter().zip(&ours) {
+            add_row(format!("{name}: failoverd switchover"), distance, pauses);
+            if distance > 0 {
+                let added = (pauses.median() - ours[0].median()) / distance as f64;
+                let goal =
+                    format!("{name} at {distance} ms: {added:.1} round trips more, of at most {MAX_ROUND_TRIPS}");
+                goals.push(format_goal(added <= MAX_ROUND_TRIPS, &goal));
+            }
+            if name == "mariadb" {
+                continue;
+            }
+            let mut script = Series::default();
+            for _ in 0..rounds.min(SCRIPT_ROUNDS) {
+                script.push(switch_by_script(name, Duration::from_millis(distance)).await?.as_secs_f64() * 1000.0);
+            }
+            add_row(format!("{name}: reference: benches/switchover.sh"), distance, &script);
+            if name == "postgres" && distance > 0 {
+                goals.push(format_goal(
+                    pauses.median() <= script.median() / 2.0,
+                    &format!("{name} at {distance} ms: half of the script's"),
+                ));
+            }
         }
     }
-    goals.push(format_goal(longest <= TARGET_MS, &format!("writes pause for at most {TARGET_MS} ms")));
+    add_row("postgres: reference: Patroni".into(), 0, &switch_by_patroni(rounds.min(PATRONI_ROUNDS)).await?);
     table.print(&goals);
     Ok(())
 }
 
+/// Returns the pauses at each of the [`DISTANCES`].
+async fn switch_by_daemon(name: &str, rounds: usize) -> Result<Vec<Series>> {
+    let (mut testbed, mut all) = (Testbed::start(harness::binary(), start(name).await?).await?, Vec::new());
+    for distance in DISTANCES {
+        testbed.set_distance(Duration::from_millis(distance)).await?;
+        let mut pauses = Series::default();
+        for _ in 0..rounds {
+            pauses.push(testbed.switch_over().await?.as_secs_f64() * 1000.0);
+        }
+        all.push(pauses);
+    }
+    Ok(all)
+}
+
 /// Starts a pair of servers of the named kind.
 async fn start(name: &str) -> Result<Box<dyn Database>> {
-    if name == "redis" {
-        return Ok(Box::new(RedisPair::start().await?));
-    }
-    Ok(Box::new(PostgresPair::start(&harness::binary()).await?))
+    Ok(match name {
+        "redis" => Box::new(RedisPair::start().await?),
+        "mariadb" => Box::new(MysqlPair::start(Product::Mariadb).await?),
+        _ => Box::new(PostgresPair::start(&harness::binary()).await?),
+    })
 }
 
 /// Switches a new pair of servers over with the script, and returns the pause.
-async fn switch_by_script(name: &str) -> Result<Duration> {
+async fn switch_by_script(name: &str, round_trip: Duration) -> Result<Duration> {
     let database = start(name).await?;
-    let writers = Writers::start(database.connect(), public_urls(&*database), 0);
+    set_distance(&*database, round_trip);
+    let writers = Writers::start(database.connect(), local_urls(&*database), 0);
     wait_until(TIMEOUT, "writes", async || writers.acks().len() >= 100).await?;
     let mut script = command(Path::new(env!("CARGO_MANIFEST_DIR")).join("benches/switchover.sh"));
     script.arg(name).args(public_urls(&*database));

@@ -39,5 +39,5 @@ def draw(seed: int) -> Layout:
         mode=dice.choice(["auto", "approve"]),
         denies=dice.random() < 0.5,
         has_limits=dice.random() < 0.5,
-        is_distant=dice.random() < 0.3,
+        is_distant=dice.random() < 0.5,
     )

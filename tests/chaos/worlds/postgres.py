@@ -30,7 +30,7 @@ class Postgres(Database):
         (data("east") / "pg_hba.conf").write_text("host all all all trust\nhost replication all all trust\n")
         with open(data("east") / "postgresql.conf", "a") as settings:
             settings.write("listen_addresses = '*'\nunix_socket_directories = ''\nshared_buffers = 8MB\n")
-            settings.write("wal_log_hints = on\nwal_keep_size = 16MB\n")
+            settings.write("wal_log_hints = on\n")
         self.start_and_wait("east")
         self.administer("east", SCHEMA)
         for region in self.regions[1:]:

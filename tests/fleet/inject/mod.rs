@@ -1,5 +1,6 @@
 //! Fault injection into networks, disks and clocks.
 
+pub mod line;
 pub mod netns;
 pub mod proxy;
 pub mod slow_disk;

@@ -1,16 +1,17 @@
 //! A TCP proxy that injects network faults, which can be switched while it runs.
 
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncWriteExt;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 
 use crate::fleet::START_TIMEOUT;
+use crate::fleet::inject::line::{Chunk, Line, read_chunks};
 use crate::fleet::inject::netns::Namespace;
 
 /// The proxy's treatment of connections. A change also applies to open connections.
@@ -79,6 +80,7 @@ impl Endpoint {
 pub struct Proxy {
     addr: SocketAddr,
     mode: watch::Sender<Mode>,
+    line: watch::Sender<Line>,
     /// True while the listener is open, as reported by the accept loop.
     listening: watch::Receiver<bool>,
     task: tokio::task::JoinHandle<()>,
@@ -96,8 +98,9 @@ impl Proxy {
         let addr = from.addr;
         let (mode, mode_rx) = watch::channel(Mode::Pass);
         let (listening_tx, listening) = watch::channel(false);
-        let task = tokio::spawn(accept_loop(from, target, mode_rx, listening_tx));
-        let this = Self { addr, mode, listening, task };
+        let (line, line_rx) = watch::channel(Line::default());
+        let task = tokio::spawn(accept_loop(from, target, mode_rx, line_rx, listening_tx));
+        let this = Self { addr, mode, line, listening, task };
         this.wait_listening(true).await?;
         Ok(this)
     }
@@ -123,6 +126,11 @@ impl Proxy {
         self.wait_listening(mode != Mode::Refuse).await
     }
 
+    /// Sets the distance, also of open connections.
+    pub fn set_line(&self, line: Line) {
+        self.line.send_replace(line);
+    }
+
     async fn wait_listening(&self, expected: bool) -> anyhow::Result<()> {
         let mut listening = self.listening.clone();
         tokio::time::timeout(START_TIMEOUT, listening.wait_for(|current| *current == expected))
@@ -143,6 +151,7 @@ async fn accept_loop(
     from: Endpoint,
     target: Endpoint,
     mut mode: watch::Receiver<Mode>,
+    line: watch::Receiver<Line>,
     listening: watch::Sender<bool>,
 ) {
     // Aborting this task drops the set, and with it every connection.
@@ -163,7 +172,7 @@ async fn accept_loop(
                 }
                 accepted = listener.accept() => {
                     if let Ok((client, _)) = accepted {
-                        connections.spawn(serve(client, target.clone(), mode.clone()));
+                        connections.spawn(serve(client, target.clone(), mode.clone(), line.clone()));
                     }
                 }
                 Some(_) = connections.join_next() => {}
@@ -179,16 +188,21 @@ async fn wait_for_mode(mode: &mut watch::Receiver<Mode>, predicate: impl Fn(Mode
     mode.wait_for(|m| predicate(*m)).await.ok().map(|m| *m)
 }
 
-async fn serve(mut client: TcpStream, target: Endpoint, mut mode: watch::Receiver<Mode>) {
+async fn serve(mut client: TcpStream, target: Endpoint, mut mode: watch::Receiver<Mode>, line: watch::Receiver<Line>) {
     let _ = client.set_nodelay(true);
-    if relay(&mut client, &target, &mut mode).await.is_none() {
+    if relay(&mut client, &target, &mut mode, line).await.is_none() {
         // Closing with a zero linger time sends RST instead of FIN.
         let _ = client.set_zero_linger();
     }
 }
 
 /// Relays one connection until it closes cleanly. Returns `None` if it must be reset.
-async fn relay(client: &mut TcpStream, target: &Endpoint, mode: &mut watch::Receiver<Mode>) -> Option<()> {
+async fn relay(
+    client: &mut TcpStream,
+    target: &Endpoint,
+    mode: &mut watch::Receiver<Mode>,
+    line: watch::Receiver<Line>,
+) -> Option<()> {
     let was_blackholed = *mode.borrow() == Mode::Blackhole;
     let current = wait_for_mode(mode, |m| m != Mode::Blackhole).await?;
     if current == Mode::Reset {
@@ -196,14 +210,19 @@ async fn relay(client: &mut TcpStream, target: &Endpoint, mode: &mut watch::Rece
     }
     // A client that gave up during the black hole would never have reached the server.
     let buffered = if was_blackholed { read_buffered(client)? } else { Vec::new() };
+    // The handshake of TCP.
+    let round_trip = line.borrow().round_trip;
+    if !round_trip.is_zero() {
+        tokio::time::sleep(round_trip).await;
+    }
     let mut server = target.connect().await.ok()?;
     let _ = server.set_nodelay(true);
     server.write_all(&buffered).await.ok()?;
     let (client_read, client_write) = client.split();
     let (server_read, server_write) = server.split();
-    let replicates = AtomicBool::new(false);
-    let up = pump(client_read, server_write, mode.clone(), false, &replicates);
-    let down = pump(server_read, client_write, mode.clone(), true, &replicates);
+    let connection = Connection { line, replicates: AtomicBool::new(false), last_request: AtomicU32::new(0) };
+    let up = pump(client_read, server_write, mode.clone(), false, &connection);
+    let down = pump(server_read, client_write, mode.clone(), true, &connection);
     // If either direction fails, fail both, so that the break is visible.
     let both = async { tokio::try_join!(up, down) };
     tokio::select! {
@@ -234,18 +253,58 @@ impl From<std::io::Error> for ConnectionBroken {
     }
 }
 
-/// Copies one direction under the current mode until the sender closes it.
+/// What both directions of a connection share.
+struct Connection {
+    line: watch::Receiver<Line>,
+    replicates: AtomicBool,
+    /// The number of the newest request that has reached the server.
+    last_request: AtomicU32,
+}
+
+/// The most chunks that are on their way in one direction.
+const CHUNKS_IN_FLIGHT: usize = 256;
+
+/// Copies one direction until the sender closes it.
 async fn pump(
-    mut from: ReadHalf<'_>,
+    from: ReadHalf<'_>,
+    to: WriteHalf<'_>,
+    mode: watch::Receiver<Mode>,
+    to_client: bool,
+    connection: &Connection,
+) -> Result<(), ConnectionBroken> {
+    let (sender, chunks) = mpsc::channel(CHUNKS_IN_FLIGHT);
+    let number_for = |bytes: &[u8]| match &connection.line.borrow().counter {
+        Some(counter) if !to_client => counter.record_request(bytes),
+        _ => connection.last_request.load(Ordering::SeqCst),
+    };
+    let read = async {
+        read_chunks(from, sender, number_for).await;
+        Ok(())
+    };
+    tokio::try_join!(read, deliver(chunks, to, mode, to_client, connection)).map(drop)
+}
+
+/// Writes each chunk under the current mode, once it has crossed the line.
+async fn deliver(
+    mut chunks: mpsc::Receiver<Chunk>,
     mut to: WriteHalf<'_>,
     mut mode: watch::Receiver<Mode>,
     to_client: bool,
-    replicates: &AtomicBool,
+    connection: &Connection,
 ) -> Result<(), ConnectionBroken> {
+    let Connection { line, replicates, last_request } = connection;
     let mut forwarded = 0usize;
-    let mut buffer = vec![0; 16 * 1024];
     loop {
-        let read = from.read(&mut buffer).await?;
+        let Chunk { bytes: buffer, sent, number } = chunks.recv().await.ok_or(ConnectionBroken)?;
+        let (Line { round_trip, counter }, read) = (line.borrow().clone(), buffer.len());
+        if !round_trip.is_zero() {
+            tokio::time::sleep_until(sent + round_trip / 2).await;
+        }
+        match counter {
+            Some(counter) if to_client && read > 0 => counter.record_answer(number),
+            Some(_) if !to_client => last_request.store(number, Ordering::SeqCst),
+            _ => {}
+        }
         if !to_client && forwarded < HANDSHAKE_BYTES {
             let text = String::from_utf8_lossy(&buffer[..read]);
             replicates.fetch_or(REPLICATION_MARKERS.iter().any(|marker| text.contains(marker)), Ordering::Relaxed);

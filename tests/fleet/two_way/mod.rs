@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
+use crate::fleet::inject::line::Line;
 use anyhow::{Context, Result, ensure};
 use failoverd::api::client::Client;
 use kernel::model::{Health, RunResult, WallTime};
@@ -37,7 +38,7 @@ const RECORD: &str = "api.shop.example";
 /// The address of each region in DNS.
 const ADDRESSES: [&str; 2] = ["192.0.2.1", "192.0.2.2"];
 
-/// The timeout of each probe.
+/// The default timeout of a probe.
 pub const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The time for which replication is silent before the region is lost. It is below the RPO.
@@ -142,7 +143,7 @@ impl Testbed {
         let zone = moto.create_zone("shop.example").await?;
         records.push(RECORD.to_owned());
         for name in &records {
-            create_record(&moto, &zone, name).await?;
+            create_record(&moto, &zone, name, 60).await?;
         }
         let layout = Layout {
             health: by_region(|index| format!("{:?}", apps[index].health_url())),
@@ -183,13 +184,12 @@ failover_limit = 1000
 flap_damping = {{ enabled = false }}
 [defaults.probe]
 interval = "200ms"
-timeout = "{}ms"
+max_age = "3s"
 fall = 3
 rise = 2
 {}
 {declaration}
 {}"#,
-            PROBE_TIMEOUT.as_millis(),
             database.tables(),
             extra(&layout),
         );
@@ -217,6 +217,20 @@ rise = 2
         };
         this.wait_until_protected().await?;
         Ok(this)
+    }
+
+    /// Puts this round trip between the daemon and the databases, and between the regions. The clients move beside the
+    /// servers, so that they measure the pause of the servers and not their own logins.
+    pub async fn set_distance(&mut self, round_trip: Duration) -> Result<()> {
+        set_distance(&*self.database, round_trip);
+        let first_id = self.writers.acks().last().map_or(0, |ack| ack.id) + 1_000_000;
+        self.writers = Writers::start(self.database.connect(), local_urls(&*self.database), first_id);
+        self.wait_until_protected().await
+    }
+
+    /// Gives the record this TTL, and points it to the first region.
+    pub async fn set_ttl(&self, seconds: u32) -> Result<()> {
+        create_record(&self.moto, &self.zone, RECORD, seconds).await
     }
 
     /// Returns a subcommand for the daemon.
@@ -440,7 +454,7 @@ rise = 2
         self.fail(old, fault).await?;
         self.active = 1 - old;
         self.check_traffic().await?;
-        let urls = self.database.urls(self.active, Location::Outside);
+        let urls = self.database.urls(self.active, Location::Inside);
         let client = Writers::start(self.database.connect(), urls, (i64::try_from(known.len())? + 1) << 32);
         let served_at = eventually(TIMEOUT, "a write", async || Ok(client.acks().first().context("none")?.at)).await?;
         client.stop().await;
@@ -518,6 +532,18 @@ pub fn public_urls(database: &dyn Database) -> Vec<String> {
     (0..REGIONS.len()).flat_map(|region| database.urls(region, Location::Outside)).collect()
 }
 
+/// Like [`public_urls`], for clients that are beside each server.
+pub fn local_urls(database: &dyn Database) -> Vec<String> {
+    (0..REGIONS.len()).flat_map(|region| database.urls(region, Location::Inside)).collect()
+}
+
+/// Adds this round trip to each connection into or out of a region.
+pub fn set_distance(database: &dyn Database, round_trip: Duration) {
+    for proxy in (0..REGIONS.len()).flat_map(|region| database.proxies(region)) {
+        proxy.set_line(Line { round_trip, counter: None });
+    }
+}
+
 /// Returns the `database.*` lines of an example, with other values for the keys that hold addresses. The
 /// wait for a local failover is shortened.
 pub fn example_lines(example: &str, addresses: &[(&str, String)]) -> String {
@@ -541,9 +567,9 @@ pub fn route53_part(zone: &str, name: &str) -> String {
 }
 
 /// Creates a record that points to the first region.
-async fn create_record(moto: &Moto, zone: &str, name: &str) -> Result<()> {
+async fn create_record(moto: &Moto, zone: &str, name: &str, ttl: u32) -> Result<()> {
     let record = format!(
-        "<Name>{name}</Name><Type>A</Type><TTL>60</TTL>\
+        "<Name>{name}</Name><Type>A</Type><TTL>{ttl}</TTL>\
          <ResourceRecords><ResourceRecord><Value>{}</Value></ResourceRecord></ResourceRecords>",
         ADDRESSES[0]
     );

@@ -13,6 +13,7 @@ mod http;
 pub mod kube;
 mod mysql;
 mod notifications;
+mod pause;
 pub mod postgres;
 pub mod redis;
 

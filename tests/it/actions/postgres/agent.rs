@@ -22,6 +22,7 @@ use crate::fleet::two_way::agent::{Certificates, Machine};
 use crate::fleet::{eventually, scratch_dir};
 use crate::probes::expect_facts;
 
+mod far_and_busy;
 mod ordinary;
 
 /// A primary with its agent in `east`, and its standby in `west`.

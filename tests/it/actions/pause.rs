@@ -1,0 +1,123 @@
+//! Counts the round trips for which a switchover pauses writes: from the fence to the statement that ends the pause.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use serde_json::json;
+
+use super::{ActionUnderTest, clients, expect_accepted, expect_not_done};
+use crate::fleet::inject::line::{Line, RoundTrips};
+use crate::fleet::inject::proxy::Proxy;
+use crate::fleet::servers::mysql::{Mysql, Product};
+use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
+use crate::fleet::servers::redis::{Redis, RedisOptions};
+use kernel::model::Epoch;
+use providers::sdk::traits::{Authority, CallState, Denied};
+
+/// Long enough for a busy machine to send together what belongs together.
+const ROUND_TRIP: Duration = Duration::from_millis(150);
+
+/// Keeps sessions between the phases, as the executor does.
+struct OneRun(CallState);
+
+impl Authority for OneRun {
+    fn permit(&self, _epoch: Epoch) -> Result<(), Denied> {
+        Ok(())
+    }
+
+    fn call_state(&self) -> Option<&CallState> {
+        Some(&self.0)
+    }
+}
+
+/// The connections of a daemon that is far from all servers.
+#[derive(Default)]
+pub(super) struct FarDaemon {
+    counter: Arc<RoundTrips>,
+    proxies: Vec<Proxy>,
+}
+
+impl FarDaemon {
+    /// Returns the URL by which it reaches the server of `url`.
+    pub(super) async fn reach(&mut self, url: &str) -> Result<String> {
+        let port = reqwest::Url::parse(url)?.port().context("a port")?;
+        let proxy = Proxy::to_port(port).await?;
+        proxy.set_line(Line { round_trip: ROUND_TRIP, counter: Some(Arc::clone(&self.counter)) });
+        let url = url.replace(&format!(":{port}"), &format!(":{}", proxy.port()));
+        self.proxies.push(proxy);
+        Ok(url)
+    }
+
+    /// Runs the catch-up, the fence and the promotion as a switchover does. Returns the round trips from the request that
+    /// contains `first`, or else the fence's last one, to the request that contains `last`.
+    pub(super) async fn switch_over(
+        &self,
+        mut steps: [ActionUnderTest; 3],
+        first: Option<&str>,
+        last: &str,
+    ) -> Result<u32> {
+        let run = Arc::new(OneRun(CallState::start(Arc::default())));
+        for step in &mut steps {
+            step.context.authority = run.clone();
+        }
+        let [catch_up, fence, promote] = steps;
+        catch_up.verify().await?;
+        expect_not_done(fence.observe().await)?;
+        expect_accepted(fence.apply().await)?;
+        let began = first.map_or(Some(self.counter.answered()), |text| self.counter.number_of(text));
+        fence.verify().await?;
+        catch_up.verify().await?;
+        promote.run().await?;
+        let count = self.counter.number_of(last).context("no promotion")? - began.context("no fence")?;
+        println!("writes have paused for {count} round trips");
+        Ok(count)
+    }
+}
+
+/// Returns the steps of a family of actions. `source` is its key for the old primary.
+fn steps(family: &str, source: &str, [old, new]: [String; 2]) -> [ActionUnderTest; 3] {
+    let (mut fence, mut promote) = (json!({ "url": old }), json!({ "url": new, "service": "shop" }));
+    match family {
+        "postgres" => (fence["allow_standby"], promote["lift_fence"]) = (true.into(), true.into()),
+        "redis" => promote["rewrite_config"] = true.into(),
+        _ => promote["source"] = json!(old),
+    }
+    let clients = Arc::new(clients());
+    [("catch_up", json!({ "url": new, source: old })), ("fence", fence), ("promote", promote)]
+        .map(|(verb, params)| ActionUnderTest::new(&format!("{family}.{verb}"), params, &clients))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn postgres_without_agent_pauses_for_no_login() -> Result<()> {
+    let (mut daemon, primary) = (FarDaemon::default(), Postgres::primary(PgOptions::default()).await?);
+    let standby = primary.standby(StandbyOptions::default()).await?;
+    let urls = [daemon.reach(&primary.url()).await?, daemon.reach(&standby.url()).await?];
+    let count = daemon.switch_over(steps("postgres", "source", urls), Some("pg_reload_conf"), "pg_promote").await?;
+    // A busy server may have to be asked again whether the test commit waits.
+    assert!(count <= 12, "{count}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mysql_and_mariadb_pause_for_at_most_eight_round_trips() -> Result<()> {
+    for product in [Product::Mariadb, Product::Mysql84] {
+        let (mut daemon, [primary, replica]) = (FarDaemon::default(), Mysql::pair(product).await?);
+        let urls = [daemon.reach(&primary.url()).await?, daemon.reach(&replica.url()).await?];
+        let count = daemon.switch_over(steps("mysql", "source", urls), Some("read_only = 1"), "read_only = 0").await?;
+        assert!(count <= 8, "{count}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn redis_pauses_for_at_most_eight_round_trips() -> Result<()> {
+    let (mut daemon, master) = (FarDaemon::default(), Redis::primary(RedisOptions::default()).await?);
+    let replica = Redis::primary(RedisOptions::default()).await?;
+    replica.call::<()>(&["REPLICAOF", "127.0.0.1", &master.port().to_string()]).await?;
+    replica.wait_online().await?;
+    let urls = [daemon.reach(&master.url()).await?, daemon.reach(&replica.url()).await?];
+    let count = daemon.switch_over(steps("redis", "master", urls), Some("1000000"), "EXEC").await?;
+    assert!(count <= 8, "{count}");
+    Ok(())
+}
