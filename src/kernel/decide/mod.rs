@@ -6,7 +6,6 @@ pub(crate) mod context;
 pub(crate) mod deadline;
 pub(crate) mod decider;
 pub(crate) mod decision;
-pub(crate) mod delays;
 pub(crate) mod downtime;
 pub(crate) mod drills;
 pub(crate) mod failback;

@@ -1,7 +1,7 @@
 //! The objectives and predictions recorded with incidents and decisions, so that both can be assessed afterwards.
 
 use crate::decide::context::Inputs;
-use crate::decide::delays::Delays;
+use crate::decide::placement::observe::delays::Delays;
 use crate::decide::policy::plan_duration;
 use crate::model::{HumanDuration, IncidentId, Now, Objectives, Outlook, ScenarioSettings};
 

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
-use crate::decide::delays::Delays;
+use crate::decide::placement::observe::delays::Delays;
 use crate::decide::policy::plan_duration;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use crate::decide::context::Inputs;
-use crate::decide::delays::Delays;
+use crate::decide::placement::observe::delays::Delays;
 use crate::journal::evidence::Budget;
 use crate::model::{HumanDuration, ScenarioName};
 use crate::wording::views::ProtectionGap;

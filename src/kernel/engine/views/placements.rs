@@ -1,7 +1,7 @@
 //! Builds the views of the services that have several regions, and of the roles of targets.
 
 use crate::decide::context::Inputs;
-use crate::decide::delays::Delays;
+use crate::decide::placement::observe::delays::Delays;
 use crate::decide::placement::observe::standby::standby_state;
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
 use crate::decide::regions::target::best_direction;

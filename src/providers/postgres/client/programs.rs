@@ -6,8 +6,6 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Instant;
 
-use tokio::io::AsyncReadExt;
-
 use super::conninfo::{Address, ServerEndpoint};
 use crate::sdk::clients::Redactor;
 use crate::sdk::config::SecretText;

@@ -2,6 +2,7 @@
 //! decides reads the probes only through this folder.
 
 pub(crate) mod control;
+pub(crate) mod delays;
 pub(crate) mod fault;
 pub(crate) mod fences;
 pub(crate) mod identity;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::context::Inputs;
+use crate::decide::context::Inputs;
 use crate::model::{Plan, ProbeFacts, ProbeName, ScenarioSettings};
 
 /// The TTL of most records that are made for failover, and of every alias of a load balancer.
