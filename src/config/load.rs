@@ -187,10 +187,12 @@ fn load_layers(options: &LoadOptions, sources: Sources, stored: Option<&Assignme
     diagnostics.0.extend(report.finish().0);
     diagnostics.sort();
     match validated {
-        Some((file, settings, probes)) if !diagnostics.has_errors() || (stored.is_some() && is_parsed) => {
+        Some((mut file, settings, probes)) if !diagnostics.has_errors() || (stored.is_some() && is_parsed) => {
             let texts: SourceTexts =
                 layers.texts.into_iter().filter_map(|layer| Some((layer.file?, layer.text))).collect();
             let sources = texts.iter().map(|(file, _)| file.clone()).collect();
+            let is_probe_timeout_set = file.defaults.probe.timeout.is_some();
+            file.defaults.probe.timeout.get_or_insert(validate::detection::probes::DEFAULT_TIMEOUT);
             let hash = hash_config(&file, &additions);
             let texts = Arc::new(texts);
             let role_source = (!roles.is_fixed()).then(|| {
@@ -201,6 +203,7 @@ fn load_layers(options: &LoadOptions, sources: Sources, stored: Option<&Assignme
                 probes,
                 file,
                 additions,
+                is_probe_timeout_set,
                 sources,
                 texts,
                 role_source,

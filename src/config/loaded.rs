@@ -60,6 +60,8 @@ pub struct Loaded {
     pub file: File,
     /// The values that `file` and `probes` have no place for.
     pub(crate) additions: Additions,
+    /// True if `defaults.probe.timeout` of `file` is the user's.
+    pub(crate) is_probe_timeout_set: bool,
     /// The files that were read, in order.
     pub sources: Vec<PathBuf>,
     /// The same files with the texts that were parsed.

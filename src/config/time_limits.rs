@@ -16,7 +16,7 @@ impl Loaded {
                 Some(table) => table.timeout,
                 None => self.file.anchors.as_ref().and_then(|anchors| anchors.timeout),
             };
-            if own.is_some() { !generated.contains(&probe.name) } else { self.file.defaults.probe.timeout.is_some() }
+            if own.is_some() { !generated.contains(&probe.name) } else { self.is_probe_timeout_set }
         };
         let limit = |probe| if is_set_by_user(probe) { TimeLimit::Total } else { TimeLimit::WithoutDistance };
         self.probes.iter().map(limit).collect()

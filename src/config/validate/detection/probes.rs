@@ -19,6 +19,9 @@ use providers::sdk::config::validators::{
 use providers::sdk::config::values::aws_identity;
 use providers::tcp::TcpProbe;
 
+/// It is not among the embedded defaults, because a timeout that is written down also counts the distance.
+pub(crate) const DEFAULT_TIMEOUT: HumanDuration = HumanDuration::secs(1);
+
 /// Polling a cloud API more often than this is assumed to be a mistake.
 const MIN_CLOUD_INTERVAL: HumanDuration = HumanDuration::secs(10);
 
@@ -172,7 +175,7 @@ fn resolve_settings(
     defaults: &ProbeTiming,
 ) -> ProbeSettings {
     let interval = explicit.interval.or(defaults.interval).unwrap_or(HumanDuration::secs(2));
-    let timeout = explicit.timeout.or(defaults.timeout).unwrap_or(HumanDuration::secs(1));
+    let timeout = explicit.timeout.or(defaults.timeout).unwrap_or(DEFAULT_TIMEOUT);
     // The default `fast_interval` is meant for the default interval, so it never slows a faster probe. It also never
     // speeds up a probe of a rate-limited cloud API.
     let fast_default = if kind.is_none_or(|kind| kind.cloud_limit().is_none()) { defaults.fast_interval } else { None };
