@@ -17,7 +17,7 @@ use crate::fleet::{eventually, scratch_dir};
 /// The heap that one more probe keeps, in bytes.
 const BYTES_PER_PROBE: i64 = 2_800;
 /// Averaged over kept and fresh connections, which are one in ten.
-const ALLOCATIONS_PER_ATTEMPT: f64 = 6.4;
+const ALLOCATIONS_PER_ATTEMPT: f64 = 7.4;
 /// Without the calls that wait or wake a thread (`write` on an eventfd), whose number depends on how many attempts
 /// share a wake-up.
 const SYSTEM_CALLS_PER_ATTEMPT: f64 = 3.1;

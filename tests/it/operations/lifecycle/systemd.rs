@@ -23,7 +23,9 @@ async fn wait_for_more_than(socket: &mut NotifySocket, line: &str, than: usize) 
 
 #[tokio::test]
 async fn notifies_systemd_of_each_state_change() -> Result<()> {
-    let shop = Shop::open(ShopOptions::default()).await?;
+    // A short run may fall between two publications of the status.
+    let extra_config = "[plans.failover.steps.linger]\nafter = ['verify']\nwait = '4s'";
+    let shop = Shop::open(ShopOptions { extra_config, ..ShopOptions::default() }).await?;
     let mut socket = NotifySocket::open()?;
     let daemon = shop.command(&["run"]).envs(socket.env()).env("WATCHDOG_USEC", "400000").start()?;
     let mut daemon = shop.wait_until_up(daemon).await?;

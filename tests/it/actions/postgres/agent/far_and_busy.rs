@@ -70,7 +70,7 @@ async fn restarted_primary_resumes_beside_a_far_peer() -> Result<()> {
     let line = Proxy::to_port(fixture.west.port()).await?;
     line.set_line(Line { round_trip: std::time::Duration::from_millis(340), counter: None });
     fixture.east.kill9();
-    fixture.east.configure("east", &fixture.certificates, &[("west", fixture.west.url_through(line.port()))], "")?;
+    std::fs::write(fixture.east.path("west.url"), fixture.west.url_through(line.port()))?;
     fixture.east.server.restart().await?;
     fixture.east.start_agent().await?;
     fixture.wait_until_writable().await
