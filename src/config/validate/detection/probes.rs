@@ -4,13 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::config::LoadedProbe;
 use crate::config::raw::{Anchors, File, Probe, ProbeTiming};
-use crate::config::validate::Names;
-use crate::config::validate::health_switch;
 use crate::config::validate::partition::apply_partition;
+use crate::config::validate::{Names, health_switch};
 use kernel::model::{CauseKind, HumanDuration, Meaning, ProbeSettings, RegionName};
 use providers::ProbeKind;
-use providers::registry::ProbeConfig;
-use providers::registry::probe_kinds;
+use providers::registry::{ProbeConfig, probe_kinds};
 use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::path::Path;
 use providers::sdk::config::validators::{
