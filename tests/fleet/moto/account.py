@@ -29,18 +29,21 @@ def describe_account_attributes(self):
     """AmazonRDS/latest/APIReference/API_DescribeAccountAttributes.html"""
     backend = rds_backends[ACCOUNT][self.region]
     quotas = [("DBInstances", len(backend.databases), LIMITS["db_instances"]), ("ManualSnapshots", 0, 100)]
+    quotas += [("DBClusters", len(backend.clusters), 40), ("ManualClusterSnapshots", 0, 100)]
     return ActionResult({"AccountQuotas": [{"AccountQuotaName": n, "Used": used, "Max": most} for n, used, most in quotas]})
 
 
-def describe_db_engine_versions(_):
+def describe_db_engine_versions(self):
     """AmazonRDS/latest/APIReference/API_DescribeDBEngineVersions.html, with DefaultOnly."""
-    return ActionResult({"DBEngineVersions": [{"Engine": "postgres", "EngineVersion": "17.4"}]})
+    return ActionResult({"DBEngineVersions": [{"Engine": self.params.get("Engine"), "EngineVersion": "17.4"}]})
 
 
 def describe_orderable_db_instance_options(self):
     """AmazonRDS/latest/APIReference/API_OrderableDBInstanceOption.html"""
     zones = [{"Name": self.region + zone} for zone in LIMITS["zones"]]
     option = {"MultiAZCapable": True, "StorageType": "gp3", "AvailabilityZones": zones}
+    if self.params["Engine"].startswith("aurora"):
+        option.update(MultiAZCapable=False, StorageType="aurora", SupportsGlobalDatabases=True)
     return ActionResult({"OrderableDBInstanceOptions": [option]})
 
 

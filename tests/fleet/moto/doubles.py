@@ -50,7 +50,7 @@ def set_targets(group, states):
 
 
 def target_health(call):
-    """elasticloadbalancing/latest/APIReference/API_DescribeTargetHealth.html. In moto every target is healthy at once."""
+    """elasticloadbalancing/latest/APIReference/API_DescribeTargetHealth.html, with the states that a test has set."""
     members = "".join(
         f"<member><Target><Id>{id}</Id></Target><TargetHealth><State>{state}</State></TargetHealth></member>"
         for id, state in TARGETS[call["params"]["TargetGroupArn"]].items()

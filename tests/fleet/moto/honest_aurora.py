@@ -14,9 +14,11 @@ from moto.rds.models import GlobalCluster, RDSBackend, rds_backends
 from moto.rds.responses import RDSResponse
 
 from honest_events import record
-from settings import LOCK, later
+from settings import LOCK, later, then
 
 ACCOUNT = "123456789012"
+# The global databases whose next switchover is cancelled.
+TO_CANCEL = set()
 
 
 def failover_db_cluster(original):
@@ -63,7 +65,9 @@ def move(self, name, target, lossy):
     GlobalClusterNotFoundFault, DBClusterNotFoundFault, InvalidGlobalClusterStateFault,
     InvalidDBClusterStateFault. APIReference/API_FailoverState.html: `pending`, `switching-over`,
     `failing-over`, `cancelling`. A switchover "assumes that your global database is in a healthy
-    state"; a failover does not ask after the old primary."""
+    state"; a failover does not ask after the old primary.
+    AuroraUserGuide/aurora-global-database-upgrade.html: both clusters need the same engine version. The double knows
+    none of the exceptions for patch levels, and the error's code is assumed."""
     found: GlobalCluster = self.global_backend.global_clusters.get(name)
     if found is None:
         raise RDSClientError("GlobalClusterNotFoundFault", f"Global cluster {name} not found")
@@ -77,9 +81,14 @@ def move(self, name, target, lossy):
         raise InvalidDBClusterStateFault("A cluster is not available.")
     word = "failing-over" if lossy else "switching-over"
     writer = next(c for c in found.members if c.is_writer)
+    if chosen.engine_version != writer.engine_version:
+        raise InvalidParameterCombination("The target cluster must have the same engine version as the primary.")
+    is_cancelled = not lossy and name in TO_CANCEL
+    if is_cancelled:
+        TO_CANCEL.remove(name)
     found.status = word
     found.failover_state = {
-        "Status": word,
+        "Status": "pending",
         "FromDbClusterArn": writer.db_cluster_arn,
         "ToDbClusterArn": target,
         "IsDataLossAllowed": lossy,
@@ -87,11 +96,28 @@ def move(self, name, target, lossy):
 
     def finish():
         with LOCK:
-            writer.is_writer, chosen.is_writer = False, True
+            if not is_cancelled:
+                writer.is_writer, chosen.is_writer = False, True
             found.status, found.failover_state = "available", None
 
-    later("rds_global", finish)
+    def begin():
+        with LOCK:
+            found.failover_state["Status"] = "cancelling" if is_cancelled else word
+        later("rds_global", finish)
+
+    if is_cancelled:
+        # Even without a delay, the answer to the request says `pending`.
+        later("rds_global_pending", begin)
+    else:
+        then("rds_global_pending", begin)
     return ActionResult({"GlobalCluster": found})
+
+
+def cancel_next_switchover(id):
+    """APIReference/API_FailoverState.html: the clusters are verified while a move is `pending`, and return to their
+    previous states while it is `cancelling`. We assume that the global database is `switching-over` during both."""
+    TO_CANCEL.add(id)
+    return {}
 
 
 def failover_global_cluster(self):
@@ -127,11 +153,14 @@ def describe_global_clusters(self):
 
 
 def remove_from_global_cluster(self):
-    """APIReference/API_RemoveFromGlobalCluster.html: the cluster is named by its ARN, and stands alone afterwards."""
+    """APIReference/API_RemoveFromGlobalCluster.html: the cluster is named by its ARN, and stands alone afterwards.
+    AuroraUserGuide/aurora-global-database-deleting.html: the primary goes last. The error's code is assumed."""
     found, arn = self.global_backend.global_clusters[self.params["GlobalClusterIdentifier"]], self.params["DbClusterIdentifier"]
     cluster = next((c for c in found.members if c.db_cluster_arn == arn), None)
     if cluster is None:
         raise DBClusterNotFoundError(arn)
+    if cluster.is_writer and len(found.members) > 1:
+        raise RDSClientError("InvalidGlobalClusterStateFault", "Remove the secondary clusters first.")
     cluster.status = "promoting"
 
     def finish():
@@ -152,6 +181,38 @@ def create_db_cluster(original):
         return original(self, kwargs)
 
     return create
+
+
+def modify_db_cluster(original):
+    """APIReference/API_ModifyDBCluster.html: DBClusterNotFoundFault. We assume that a limit of
+    ServerlessV2ScalingConfiguration that the request leaves out stays, and the code for a range that is reversed."""
+
+    def modify(self, kwargs):
+        cluster = self.clusters.get(kwargs["db_cluster_identifier"])
+        if cluster is None:
+            raise DBClusterNotFoundError(kwargs["db_cluster_identifier"])
+        if change := kwargs.get("serverless_v2_scaling_configuration"):
+            limits = {**(cluster.serverless_v2_scaling_configuration or {}), **change}
+            if limits.get("min_capacity", 0) > limits.get("max_capacity", 0):
+                raise InvalidParameterCombination("The minimum capacity must not be above the maximum.")
+            kwargs["serverless_v2_scaling_configuration"] = limits
+        cluster.iam_auth = kwargs.get("enable_iam_database_authentication", cluster.iam_auth)
+        return original(self, kwargs)
+
+    return modify
+
+
+def delete_db_cluster(original):
+    """APIReference/API_DeleteDBCluster.html: its automated backups go with it, and its manual snapshots stay."""
+
+    def delete(self, *args, **kwargs):
+        cluster = original(self, *args, **kwargs)
+        for name, snapshot in list(self.cluster_snapshots.items()):
+            if snapshot.snapshot_type == "automated" and snapshot.db_cluster_identifier == cluster.db_cluster_identifier:
+                del self.cluster_snapshots[name]
+        return cluster
+
+    return delete
 
 
 def set_cluster(region, id, status):
@@ -177,6 +238,8 @@ def set_version(region, id, version):
 
 
 def install():
+    RDSBackend.modify_db_cluster = modify_db_cluster(RDSBackend.modify_db_cluster)
+    RDSBackend.delete_db_cluster = delete_db_cluster(RDSBackend.delete_db_cluster)
     RDSBackend.create_db_cluster = create_db_cluster(RDSBackend.create_db_cluster)
     RDSBackend.failover_db_cluster = failover_db_cluster(RDSBackend.failover_db_cluster)
     RDSResponse.failover_global_cluster = failover_global_cluster

@@ -24,6 +24,7 @@ def create_instance(cls, resource_name, cloudformation_json, account_id, region_
     """moto drops the security groups of an instance, and fails on the subnet group of a replica."""
     names = {
         "DBInstanceClass": "db_instance_class",
+        "DBClusterIdentifier": "db_cluster_identifier",
         "Engine": "engine",
         "MultiAZ": "multi_az",
         "StorageType": "storage_type",
@@ -38,7 +39,9 @@ def create_instance(cls, resource_name, cloudformation_json, account_id, region_
     }
     properties = cloudformation_json["Properties"]
     given = {name: properties[key] for key, name in names.items() if properties.get(key) is not None}
-    given.update(db_instance_identifier=resource_name, allocated_storage=int(given["allocated_storage"]))
+    given["db_instance_identifier"] = resource_name
+    if "allocated_storage" in given:
+        given["allocated_storage"] = int(given["allocated_storage"])
     backend = rds_backends[account_id][region_name]
     if "source_db_instance_identifier" in given:
         return backend.create_db_instance_read_replica(given)

@@ -15,6 +15,7 @@ from moto.core.utils import utcnow
 from moto.ecs.models import EC2ContainerServiceBackend
 from moto.eks.models import eks_backends
 
+from honest_targets import STARTING, register_tasks, start_health_checks
 from settings import LOCK, later
 
 ACCOUNT = "123456789012"
@@ -59,6 +60,7 @@ def launch_instances(original):
         activities = [add_activity(self, f"Launching a new EC2 instance: {state.instance.id}") for state in new]
         for state in new:
             state.lifecycle_state = "Pending"
+            STARTING.add(state.instance.id)
         if count < count_needed:
             failure = add_activity(self, f"Launching a new EC2 instance.  Status Reason: {NO_CAPACITY}")
             failure.update(StatusCode="Failed", StatusMessage=NO_CAPACITY, Progress=100, EndTime=utcnow())
@@ -68,6 +70,7 @@ def launch_instances(original):
                 for state, activity in zip(new, activities):
                     state.lifecycle_state = "InService"
                     activity.update(StatusCode="Successful", Progress=100, EndTime=utcnow())
+                start_health_checks([state.instance.id for state in new])
 
         later("autoscaling_launch", serve)
 
@@ -105,36 +108,59 @@ def set_capacity(region, instances):
     return {}
 
 
+def run_tasks(service):
+    """Ends the service's deployment, with all tasks running. Returns the addresses of the new tasks."""
+    service.running_count, service.pending_count = service.desired_count, 0
+    del service.deployments[1:]
+    for primary in service.deployments:
+        primary.update(desiredCount=service.desired_count, runningCount=service.desired_count, pendingCount=0)
+        primary.update(rolloutState="COMPLETED", rolloutStateReason=f"ECS deployment {primary['id']} completed.")
+    return register_tasks(service)
+
+
+def create_service(original):
+    """The first tasks of a new service serve at once, as the first instances of a group do. In moto they never start."""
+
+    def create(self, *args, **kwargs):
+        service = original(self, *args, **kwargs)
+        run_tasks(service)
+        return service
+
+    return create
+
+
 def update_service(original):
     """AmazonECS/latest/APIReference/API_UpdateService.html: tasks are started and stopped in the
     background; a new deployment becomes PRIMARY and the former one stays ACTIVE until it is drained
-    (API_Deployment.html: rolloutState IN_PROGRESS, COMPLETED, FAILED). moto has one deployment only."""
+    (API_Deployment.html: rolloutState IN_PROGRESS, COMPLETED, FAILED). moto has one deployment only.
+    A new task definition starts a deployment, and a new count does not. In a recorded answer, a deployment starts with
+    all its counts at 0, and the former one keeps its ID and stays COMPLETED."""
 
     def update(self, service_properties):
-        force = service_properties.get("force_new_deployment", False)
+        deploys = service_properties.get("force_new_deployment") or service_properties.get("task_definition")
         cluster = self._get_cluster(service_properties.get("cluster", "default"))
         name = service_properties["service"].split("/")[-1]
         known = self.services.get(f"{cluster.name}:{name}")
         before = known.running_count if known else 0
+        former = dict(known.deployments[0]) if known and known.deployments else None
         service = original(self, service_properties)
         service.running_count, service.pending_count = before, max(0, service.desired_count - before)
         if not service.deployments:
             return service
         primary = service.deployments[0]
-        if force:
-            service.deployments.append({**primary, "status": "ACTIVE"})
-            primary["id"] = f"ecs-svc/{next(DEPLOYMENT_IDS)}"
+        if deploys:
+            service.deployments.append({**former, "status": "ACTIVE"})
+            primary.update(id=f"ecs-svc/{next(DEPLOYMENT_IDS)}", taskDefinition=service.task_definition)
+            primary.update(desiredCount=0, runningCount=0, pendingCount=0)
+            primary.update(rolloutState="IN_PROGRESS", rolloutStateReason=f"ECS deployment {primary['id']} in progress.")
             DEPLOYING.append(service)
-        if force or before != service.desired_count:
-            primary["rolloutState"] = "IN_PROGRESS"
+        else:
+            primary.update(desiredCount=service.desired_count, pendingCount=service.pending_count)
 
         def settle():
             with LOCK:
-                if primary["rolloutState"] == "FAILED":
-                    return
-                service.running_count, service.pending_count = service.desired_count, 0
-                primary.update(rolloutState="COMPLETED", runningCount=service.desired_count)
-                service.deployments[:] = [primary]
+                if primary["rolloutState"] != "FAILED":
+                    start_health_checks(run_tasks(service))
 
         later("ecs_deploy", settle)
         return service
@@ -173,4 +199,5 @@ def install():
     )
     AutoScalingBackend.set_desired_capacity = set_desired_capacity(AutoScalingBackend.set_desired_capacity)
     EC2ContainerServiceBackend.update_service = update_service(EC2ContainerServiceBackend.update_service)
+    EC2ContainerServiceBackend.create_service = create_service(EC2ContainerServiceBackend.create_service)
     InstanceState.weighted_capacity = property(weighted_capacity)

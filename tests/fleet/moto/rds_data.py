@@ -12,7 +12,7 @@ from moto.rds.exceptions import RDSClientError
 from moto.rds.models import RDSBackend, rds_backends
 from settings import DELAYS, LOCK
 
-# Rows by DbiResourceId, which a rename keeps, or by the identifier of a snapshot.
+# Rows by DbiResourceId, which a rename keeps, or by the identifier of a snapshot or a global database.
 ROWS = {}
 # The time at which the link of a replica was cut, by DbiResourceId.
 CUT_AT = {}
@@ -21,7 +21,16 @@ OFFLINE: list[str] = []
 
 
 def rows(instance):
+    """The clusters of a global database share their rows, so a move of Aurora loses none."""
+    if instance.db_cluster_identifier and instance.cluster.global_cluster_identifier:
+        return ROWS.setdefault(instance.cluster.global_cluster_identifier, [])
     return ROWS.setdefault(instance.dbi_resource_id, [])
+
+
+def is_read_only(instance):
+    if instance.db_cluster_identifier and instance.cluster.global_cluster_identifier:
+        return not instance.cluster.is_writer
+    return instance.is_replica
 
 
 def connect(region: str, id: str, group: str) -> bool:
@@ -44,7 +53,7 @@ def write(region, id, row, group):
     if not connect(region, id, group):
         return False
     primary = find(rds_backends[ACCOUNT][region], id)
-    if primary.is_replica:
+    if is_read_only(primary):
         return False
     rows(primary).append(row)
     for _, _, replica in instances():

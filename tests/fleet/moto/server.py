@@ -30,6 +30,8 @@ POST   /_rds_cluster {region, id, status}: the same for a cluster
 POST   /_elasticache {region, id, status}: the same for a replication group or a cache cluster
 POST   /_elasticache_global {id, members}: a global datastore of {region: replication group}
 POST   /_rds_cluster_version {region, id, version}: gives a cluster another engine version
+POST   /_rds_cancel_switchover {id}: Aurora accepts the next switchover of this global database, and cancels it
+POST   /_sns       {assume_subscriber}: whether a topic without subscriptions reports a confirmed one (default: true)
 POST   /_capacity  {region, instances}: EC2 supplies no more than these to an Auto Scaling group
 POST   /_elasticache_failover {region, id}: the primary node fails, and ElastiCache replaces it
 POST   /_ecs_rollback {}: the deployments that are under way fail and are rolled back
@@ -46,6 +48,7 @@ POST   /_publish   {zone, server, port, key, addresses}: see publish.py
 GET    /_state     DB instances and hosted zones as they are, and what the hooks did
 
 It also answers the health checks of an application that needs its database: see application.py.
+compare.py compares its answers with recorded answers of AWS.
 """
 
 import io
@@ -77,6 +80,7 @@ from werkzeug.test import Client  # noqa: E402
 import account  # noqa: E402
 import application  # noqa: E402
 import bad_hour  # noqa: E402
+import cloudformation_aurora_ecs  # noqa: E402
 import doubles  # noqa: E402
 import honest_aurora  # noqa: E402
 import honest_cloudformation  # noqa: E402
@@ -87,6 +91,9 @@ import honest_looks  # noqa: E402
 import honest_rds  # noqa: E402
 import honest_rds_backups  # noqa: E402
 import honest_route53  # noqa: E402
+import honest_sns  # noqa: E402
+import honest_targets  # noqa: E402
+import missing_fields  # noqa: E402
 import publish  # noqa: E402
 import rds_data  # noqa: E402
 import rds_dependents  # noqa: E402, F401
@@ -350,6 +357,8 @@ class Fleet:
             "/_elasticache_global": honest_elasticache.set_global,
             "/_eks": honest_compute.set_eks,
             "/_rds_cluster_version": honest_aurora.set_version,
+            "/_rds_cancel_switchover": honest_aurora.cancel_next_switchover,
+            "/_sns": honest_sns.set_options,
             "/_ecs_rollback": honest_compute.roll_back,
             "/_targets": doubles.set_targets,
             "/_route53_recovery": honest_route53.recover,
@@ -450,6 +459,10 @@ honest_compute.install()
 honest_elasticache.install()
 honest_route53.install()
 honest_looks.install()
+honest_sns.install()
+honest_targets.install()
+missing_fields.install()
+cloudformation_aurora_ecs.install()
 simulated_iam.install()
 account.install()
 

@@ -37,6 +37,7 @@ TIMES = {
     # AmazonRDS/latest/AuroraUserGuide/Concepts.AuroraHighAvailability.html: typically less than 60 s.
     "rds_cluster_failover": (0.2, 60),
     "rds_global": (0.2, 120),  # our estimate
+    "rds_global_pending": (0, 10),  # our estimate, while Aurora verifies the clusters before a move
     # AmazonElastiCache/latest/dg/AutoFailover.html: the promotion takes a few seconds. With the detection of the
     # failure and the change of the DNS name, this is our estimate.
     "elasticache_failover": (0.2, 30),
@@ -49,6 +50,7 @@ TIMES = {
     "route53_insync": (0.2, 60),
     "autoscaling_launch": (0.2, 90),  # our estimate
     "ecs_deploy": (0.2, 120),  # our estimate
+    "target_healthy": (0, 60),  # our estimate, from a running instance or task to a healthy target
 }
 DELAYS = {name: default for name, (default, _) in TIMES.items()}
 
