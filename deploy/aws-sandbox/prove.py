@@ -18,7 +18,9 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-from preflight import check_region
+from kinds import KINDS, Kind, Rds
+from preflight import check_region, default_version
+from recorder import Recorder
 from sandbox import (
     EXPECTED_ERRORS,
     HOUR,
@@ -57,8 +59,7 @@ regions = ["{first}", "{second}"]
 rto = "15m"
 rpo = "{rpo}s"
 health = {{ {first} = "http://{balancers[0]}/health", {second} = "http://{balancers[1]}/health" }}
-database.rds = {{ instance = "{name}" }}
-compute.autoscaling = {{ group = "{name}" }}
+{parts}
 [services.shop.traffic.route53]
 zone = "{zone}"
 name = "{record}"
@@ -169,8 +170,8 @@ class Daemon:
 class Proof:
     """The steps, and the time that each took."""
 
-    def __init__(self, binary: str, sandbox: Sandbox, folder: Path, times: dict[str, float]) -> None:
-        self.sandbox, self.times = sandbox, times
+    def __init__(self, binary: str, sandbox: Sandbox, kind: Kind, folder: Path, times: dict[str, float]) -> None:
+        self.sandbox, self.kind, self.times = sandbox, kind, times
         self.first, self.second = sandbox.regions
         outputs = [sandbox.outputs(region) for region in sandbox.regions]
         self.zone = outputs[0]["Zone"]
@@ -181,6 +182,7 @@ class Proof:
             first=self.first,
             second=self.second,
             name=sandbox.name,
+            parts=kind.config(sandbox),
             zone=self.zone,
             record=sandbox.record,
             balancers=list(self.balancers.values()),
@@ -199,8 +201,9 @@ class Proof:
             say("waiting until the service is protected and its plans are ready")
             daemon.wait("the service to be protected", HOUR / 2, self.check_protected)
             wait("the readiness check", 300, lambda: daemon.run("readiness", "--now"))
-            with timed(self.times, "Multi-AZ failover, without a move"):
-                self.force_multi_az_failover()
+            if isinstance(self.kind, Rds):
+                with timed(self.times, "Multi-AZ failover, without a move"):
+                    self.force_multi_az_failover()
             self.lose_first_region()
             self.sandbox.reconnect(first)
             self.reprotect(first, source=second)
@@ -230,8 +233,8 @@ class Proof:
         """Asks AWS and the application, and not the daemon."""
         if (target := self.alias_target()) != self.balancers[region]:
             raise NotYet(f"the alias points to {target}")
-        if self.sandbox.database(region).get("ReadReplicaSourceDBInstanceIdentifier"):
-            raise NotYet(f"the instance in {region} is a replica")
+        if not self.kind.is_primary(self.sandbox, region):
+            raise NotYet(f"the database in {region} is not the primary")
         if not self.is_healthy(region):
             raise NotYet(f"the health check of {region} fails")
 
@@ -282,7 +285,8 @@ class Proof:
 
         def check_blind() -> None:
             probes = self.daemon.fetch("status")["probes"]
-            if any(probe["name"] == f"shop-rds-{self.first}" and probe["health"] == "up" for probe in probes):
+            health = {probe["name"]: probe["health"] for probe in probes}
+            if health[f"shop-{self.kind.name}-{self.first}"] == "up":
                 raise NotYet("the daemon still reaches RDS there")
 
         began = time.monotonic()
@@ -328,9 +332,8 @@ class Proof:
         def check_follows() -> None:
             self.check_runs_are_done()
             self.check_protected()
-            follows = self.sandbox.database(region).get("ReadReplicaSourceDBInstanceIdentifier")
-            if follows != self.sandbox.database(source)["DBInstanceArn"]:
-                raise NotYet(f"the instance in {region} follows {follows}")
+            if not self.kind.follows(self.sandbox, region, source):
+                raise NotYet(f"the database in {region} does not follow the one in {source}")
             self.check_applications()
 
         with timed(self.times, f"reprotect of {region}"):
@@ -367,10 +370,11 @@ def removal_command(sandbox: Sandbox) -> str:
     return f"{sys.argv[0]} --regions {' '.join(sandbox.regions)} --name {sandbox.name} --remove"
 
 
-def prove(sandbox: Sandbox, binary: str, allow_from: str) -> bool:
+def prove(sandbox: Sandbox, kind: Kind, binary: str, allow_from: str) -> bool:
     if any(sandbox.stack(region) for region in sandbox.regions):
         raise Failure(f"a stack {sandbox.name} exists: choose another name, or remove it with --remove")
-    zones = {region: check_region(region) for region in sandbox.regions}
+    version = default_version(sandbox.regions[0], kind)
+    zones = {region: check_region(region, kind, version) for region in sandbox.regions}
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
     folder = Path(tempfile.mkdtemp(prefix="sandbox-"))
@@ -380,8 +384,9 @@ def prove(sandbox: Sandbox, binary: str, allow_from: str) -> bool:
     has_passed = False
     try:
         with timed(times, "creation"):
-            sandbox.create(allow_from, zones)
-        Proof(binary, sandbox, folder, times).run()
+            sandbox.create(zones, AllowFrom=allow_from, Kind=kind.name, EngineVersion=version)
+        with Recorder(sandbox, kind, folder / "answers").running():
+            Proof(binary, sandbox, kind, folder, times).run()
         has_passed = True
     except KeyboardInterrupt:
         say("interrupted")
@@ -398,6 +403,7 @@ def prove(sandbox: Sandbox, binary: str, allow_from: str) -> bool:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--regions", nargs=2, required=True, metavar=("FIRST", "SECOND"))
+    parser.add_argument("--kind", choices=KINDS, default="rds", help="rds with EC2 (default), or aurora with ECS")
     parser.add_argument("--failoverd", default="failoverd", metavar="PATH", help="the binary (default: on PATH)")
     parser.add_argument("--name", help=f"{NAME_PREFIX} and 8 letters or digits (default: random ones)")
     job = parser.add_mutually_exclusive_group(required=True)
@@ -417,7 +423,7 @@ def main() -> int:
     if binary is None:
         parser.error(f"{options.failoverd} was not found: install it, or name it with --failoverd")
     try:
-        return 0 if prove(sandbox, binary, str(options.allow_from)) else 1
+        return 0 if prove(sandbox, KINDS[options.kind], binary, str(options.allow_from)) else 1
     except EXPECTED_ERRORS as error:
         say(f"nothing was created: {error}")
         return 1

@@ -105,13 +105,25 @@ class Sandbox:
     def database(self, region: str) -> Any:
         return client("rds", region).describe_db_instances(DBInstanceIdentifier=self.name)["DBInstances"][0]
 
+    def cluster_name(self, region: str) -> str:
+        """The clusters of a global database need different names."""
+        return f"{self.name}-{region}"
+
+    def global_members(self, asked_region: str) -> dict[str, Any]:
+        """Returns the clusters of the global database by region, or nothing if there is no such database."""
+        with ignoring("GlobalClusterNotFound"):
+            listed = client("rds", asked_region).describe_global_clusters(GlobalClusterIdentifier=self.name)
+            members = listed["GlobalClusters"][0].get("GlobalClusterMembers", [])
+            return {member["DBClusterArn"].split(":")[3]: member for member in members}
+        return {}
+
     def records(self, zone: str) -> list[Any]:
         region = self.regions[0]
         return list_all("route53", region, "list_resource_record_sets", "ResourceRecordSets", HostedZoneId=zone)
 
-    def create(self, allow_from: str, zones: dict[str, list[str]]) -> None:
+    def create(self, zones: dict[str, list[str]], **parameters: str) -> None:
         first, second = self.regions
-        common = {"AllowFrom": allow_from, "Password": secrets.token_hex(16)}
+        common = {**parameters, "Password": secrets.token_hex(16)}
         self.create_stack(first, ZoneA=zones[first][0], ZoneB=zones[first][1], **common)
         source = self.database(first)["DBInstanceArn"]
         self.create_stack(second, ZoneA=zones[second][0], ZoneB=zones[second][1], SourceDatabase=source, **common)
@@ -123,6 +135,7 @@ class Sandbox:
     def deny_apis(self, region: str) -> None:
         """Takes the region's APIs from the daemon. Route 53 and IAM stay, also if they are reached through it."""
         services = ["rds:*", "ec2:*", "autoscaling:*", "elasticloadbalancing:*", "cloudwatch:*"]
+        services += ["ecs:*", "application-autoscaling:*"]
         in_region = {"StringEquals": {"aws:RequestedRegion": region}}
         policy = {"Version": "2012-10-17", "Statement": [{"Effect": "Deny", "Action": services, "Resource": "*", "Condition": in_region}]}
         client("iam", region).put_role_policy(RoleName=self.name, PolicyName=OUTAGE_POLICY, PolicyDocument=json.dumps(policy))
@@ -163,15 +176,20 @@ class Sandbox:
         return "; ".join(f"{event['LogicalResourceId']}: {event.get('ResourceStatusReason')}" for event in failed)
 
     def remove(self) -> list[str]:
-        """Removes all that exists of the sandbox, and returns what failed. One failure does not stop the rest."""
+        """Removes all that exists of either kind, and returns what failed. One failure does not stop the rest."""
         problems = []
         for step in (
             self.remove_policy,
             self.remove_records,
+            self.detach_secondary,
+            self.detach_primary,
             self.remove_databases,
+            self.remove_cluster,
+            self.remove_global_database,
             self.remove_fence_group,
             self.remove_stack,
             self.remove_backups,
+            self.remove_cluster_snapshots,
         ):
             for region in reversed(self.regions):
                 try:
@@ -198,6 +216,84 @@ class Sandbox:
                 batch = {"Changes": [{"Action": "DELETE", "ResourceRecordSet": record} for record in records]}
                 client("route53", region).change_resource_record_sets(HostedZoneId=zone, ChangeBatch=batch)
 
+    def detach_secondary(self, region: str) -> None:
+        """The primary goes last, and the stacks do not know which one it is after a move.
+
+        https://docs.aws.amazon.com/AmazonRDS/latest/AuroraUserGuide/aurora-global-database-deleting.html
+        """
+
+        def check_no_move() -> None:
+            with ignoring("GlobalClusterNotFound"):
+                listed = client("rds", region).describe_global_clusters(GlobalClusterIdentifier=self.name)
+                if move := listed["GlobalClusters"][0].get("FailoverState"):
+                    raise NotYet(move.get("Status"))
+
+        wait("the end of Aurora's move", HOUR, check_no_move)
+        self.detach(region, is_writer=False)
+
+    def detach_primary(self, region: str) -> None:
+        self.detach(region, is_writer=True)
+
+    def detach(self, region: str, is_writer: bool) -> None:
+        """Takes the region's cluster out of the global database, if it has this role."""
+
+        def detach_remaining() -> None:
+            member = self.global_members(region).get(region)
+            if member is None or member["IsWriter"] != is_writer:
+                return
+            rds, arn = client("rds", region), member["DBClusterArn"]
+            with ignoring("InvalidGlobalClusterState", "InvalidDBClusterState", "DBClusterNotFound"):
+                if rds.describe_db_clusters(DBClusterIdentifier=arn)["DBClusters"][0]["Status"] != "promoting":
+                    rds.remove_from_global_cluster(GlobalClusterIdentifier=self.name, DbClusterIdentifier=arn)
+                    say(f"detaching the cluster {self.cluster_name(region)}")
+            raise NotYet(f"{self.cluster_name(region)} is still a member")
+
+        wait("the cluster to leave the global database", HOUR / 2, detach_remaining)
+
+    def remove_cluster(self, region: str) -> None:
+        rds, name = client("rds", region), self.cluster_name(region)
+
+        def delete_remaining() -> None:
+            with ignoring("DBClusterNotFound"):
+                if rds.describe_db_clusters(DBClusterIdentifier=name)["DBClusters"][0]["Status"] != "deleting":
+                    with ignoring("InvalidDBClusterState"):
+                        rds.delete_db_cluster(DBClusterIdentifier=name, SkipFinalSnapshot=True)
+                        say(f"deleting the cluster {name}")
+                raise NotYet(f"{name} still exists")
+
+        wait("the deletion of the cluster", HOUR, delete_remaining)
+
+    def remove_global_database(self, region: str) -> None:
+        rds = client("rds", region)
+
+        def delete_remaining() -> None:
+            with ignoring("GlobalClusterNotFound"):
+                rds.describe_global_clusters(GlobalClusterIdentifier=self.name)
+                with ignoring("InvalidGlobalClusterState"):
+                    rds.delete_global_cluster(GlobalClusterIdentifier=self.name)
+                    say(f"deleting the global database {self.name}")
+                raise NotYet(f"{self.name} still exists")
+
+        if region == self.regions[0]:
+            wait("the deletion of the global database", HOUR / 4, delete_remaining)
+
+    def remove_cluster_snapshots(self, region: str) -> None:
+        """Removes failoverd's copy of Aurora's snapshot. We assume that the original goes with its cluster."""
+
+        def delete_remaining() -> None:
+            listed = list_all("rds", region, "describe_db_cluster_snapshots", "DBClusterSnapshots")
+            own = [snapshot for snapshot in listed if snapshot["DBClusterIdentifier"] == self.cluster_name(region)]
+            for snapshot in own:
+                name = snapshot["DBClusterSnapshotIdentifier"]
+                if snapshot["SnapshotType"] == "manual":
+                    with ignoring("InvalidDBClusterSnapshotState", "DBClusterSnapshotNotFound"):
+                        client("rds", region).delete_db_cluster_snapshot(DBClusterSnapshotIdentifier=name)
+                        say(f"deleting the snapshot {name} in {region}")
+            if own:
+                raise NotYet(f"{len(own)} snapshots of {self.cluster_name(region)} still exist")
+
+        wait("the deletion of the cluster's snapshots", HOUR / 2, delete_remaining)
+
     def is_own_database(self, identifier: str) -> bool:
         """True for the instance of the stack, and for those that failoverd has renamed."""
         return identifier == self.name or identifier.startswith(f"{self.name}-retired-")
@@ -215,7 +311,7 @@ class Sandbox:
             }
             for identifier, instance in remaining.items():
                 # RDS refuses while it renames or modifies an instance. The next round tries again.
-                with ignoring("InvalidDBInstanceState", "DBInstanceNotFound"):
+                with ignoring("InvalidDBInstanceState", "InvalidDBClusterState", "DBInstanceNotFound"):
                     if instance.get("DeletionProtection"):
                         rds.modify_db_instance(DBInstanceIdentifier=identifier, DeletionProtection=False)
                     elif instance["DBInstanceStatus"] != "deleting":

@@ -25,6 +25,7 @@ from common import BINARY, PROJECT, WORK, has, run, until
 SANDBOX = PROJECT / "deploy/aws-sandbox"
 REGIONS = ["us-east-1", "us-west-2"]
 NAME = "failoverd-sandbox-test0001"
+ACCOUNT = "123456789012"
 ENDPOINT = "http://127.0.0.1"
 # The IAM prefix of each service whose signing name differs.
 PREFIXES = {"monitoring": "cloudwatch"}
@@ -46,6 +47,12 @@ def inventory():
         ("rds", "describe_db_instances", "DBInstances", "DBInstanceIdentifier"),
         ("rds", "describe_db_snapshots", "DBSnapshots", "DBSnapshotIdentifier"),
         ("rds", "describe_db_subnet_groups", "DBSubnetGroups", "DBSubnetGroupName"),
+        ("rds", "describe_db_clusters", "DBClusters", "DBClusterIdentifier"),
+        ("rds", "describe_db_cluster_snapshots", "DBClusterSnapshots", "DBClusterSnapshotIdentifier"),
+        ("rds", "describe_global_clusters", "GlobalClusters", "GlobalClusterIdentifier"),
+        ("ecs", "list_clusters", "clusterArns", None),
+        ("application-autoscaling", "describe_scalable_targets", "ScalableTargets", "ResourceId"),
+        ("sqs", "list_queues", "QueueUrls", None),
         ("ec2", "describe_vpcs", "Vpcs", "VpcId"),
         ("ec2", "describe_security_groups", "SecurityGroups", "GroupId"),
         ("elbv2", "describe_load_balancers", "LoadBalancers", "LoadBalancerName"),
@@ -54,11 +61,12 @@ def inventory():
         ("route53", "list_hosted_zones", "HostedZones", "Name"),
         ("iam", "list_roles", "Roles", "RoleName"),
     ]
+    parameters = {"describe_scalable_targets": {"ServiceNamespace": "ecs"}}
     return {
-        (region, key, item[name])
+        (region, key, item[name] if name else item)
         for service, operation, key, name in kinds
         for region in REGIONS
-        for item in getattr(boto3.client(service, region), operation)()[key]
+        for item in getattr(boto3.client(service, region), operation)(**parameters.get(operation, {})).get(key, [])
     }
 
 
@@ -67,6 +75,11 @@ def create_bystanders():
     rds, other = boto3.client("rds", REGIONS[0]), f"{NAME}0"
     rds.create_db_instance(DBInstanceIdentifier=other, DBInstanceClass="db.t4g.micro", Engine="postgres")
     rds.create_db_snapshot(DBInstanceIdentifier=other, DBSnapshotIdentifier=f"{other}-stranded-1")
+    cluster = {"DBClusterIdentifier": f"{other}-{REGIONS[0]}"}
+    world = {"GlobalClusterIdentifier": other, "Engine": "aurora-postgresql"}
+    rds.create_global_cluster(**world)
+    rds.create_db_cluster(**cluster, **world)
+    rds.create_db_cluster_snapshot(DBClusterSnapshotIdentifier="unplanned-global-failover-other", **cluster)
     ec2 = boto3.client("ec2", REGIONS[0])
     vpc = ec2.describe_vpcs()["Vpcs"][0]["VpcId"]
     ec2.create_security_group(GroupName="failoverd-fence", Description="Of another VPC", VpcId=vpc)
@@ -77,8 +90,8 @@ def start(*arguments):
     return subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
 
 
-def start_proof():
-    return start("--failoverd", BINARY, "--allow-from", "192.0.2.1/32")
+def start_proof(*arguments):
+    return start("--failoverd", BINARY, "--allow-from", "192.0.2.1/32", *arguments)
 
 
 def read(script, last=None):
@@ -98,7 +111,62 @@ def complete():
     script = start_proof()
     output = read(script)
     assert script.wait() == 0
-    has(output, "runs: 0", "until the failover  ", "switchover to us-east-1  ", "reprotect of us-west-2  ")
+    has(output, "runs: 0")
+    check_proof(output)
+    has(check_answers(output), '"ReadReplicaSourceDBInstanceIdentifier": "arn:aws:rds:us-west-2:ACCOUNT:', "InService")
+
+
+def aurora():
+    # The moves last long enough for the script to record them.
+    delay = control("/_settings", method="POST")["rds_global"]
+    control("/_settings", {"rds_global": max(delay, 12)})
+    script = start_proof("--kind", "aurora")
+    output = read(script, f"outage of {REGIONS[0]}")
+    for region in REGIONS:
+        topic = boto3.client("sns", region).get_topic_attributes(TopicArn=f"arn:aws:sns:{region}:{ACCOUNT}:{NAME}")
+        assert topic["Attributes"]["SubscriptionsConfirmed"] == "1"
+    # Aurora's snapshot of the old volume must be there when the script reconnects the region.
+    control("/_rds_rejoin", {"region": REGIONS[0], "id": f"{NAME}-{REGIONS[0]}"})
+    output += read(script, "removal")
+    control("/_settings", {"rds_global": delay})
+    output += read(script)
+    assert script.wait() == 0
+    has(output, "deleting the snapshot unplanned-global-failover-")
+    check_proof(output)
+    has(check_answers(output), '"failing-over"', '"switching-over"', '"COMPLETED"', '"healthy"', '"MinCapacity": 2')
+
+
+def aurora_killed():
+    """While the primary moves to the second region. The removal is not told the kind."""
+    script = start_proof("--kind", "aurora")
+    read(script, "waiting until the service is protected")
+    script.kill()
+    script.wait()
+    delay = control("/_settings", method="POST")["rds_global"]
+    control("/_settings", {"rds_global": max(delay, 6)})
+    target = f"arn:aws:rds:{REGIONS[1]}:{ACCOUNT}:cluster:{NAME}-{REGIONS[1]}"
+    rds = boto3.client("rds", REGIONS[0])
+    rds.switchover_global_cluster(GlobalClusterIdentifier=NAME, TargetDbClusterIdentifier=target)
+    removal = start("--remove")
+    has(read(removal), "nothing is left")
+    assert removal.wait() == 0
+    control("/_settings", {"rds_global": delay})
+
+
+def check_answers(output):
+    """The kept answers hold nothing of the account, and compare.py reads them. Returns their text."""
+    folder = pathlib.Path(output.split("are kept in ")[1].split()[0])
+    text = "".join(file.read_text() for file in folder.iterdir())
+    stack = next(call["params"] for call in control("/_calls") if call["action"] == "CreateStack")
+    [password] = [stack[key.replace("Key", "Value")] for key, value in stack.items() if value == "Password"]
+    for private in (ACCOUNT, password, "192.0.2.1", "vpc-", "subnet-", "sg-", "amazonaws.com", f"{NAME}0"):
+        assert private not in text, private
+    has(run(sys.executable, "-B", PROJECT / "tests/fleet/moto/compare.py", folder), ", 0 marked")
+    return text
+
+
+def check_proof(output):
+    has(output, "until the failover  ", "switchover to us-east-1  ", "reprotect of us-west-2  ")
     assert output.count("lost: 0 of ") == 2
     # The double enforces no policy. So compare: the daemon calls only as the role, and only actions of its policy.
     folder = pathlib.Path(output.split("log are in ")[1].split()[0])
@@ -120,6 +188,9 @@ def refused():
         control("/_account", limits)
         has(read(start_proof()), "nothing was created", reason)
         control("/_account", {"db_instances": 40, "zones": "abc"})
+    control("/_fault", {"kind": "access_denied", "service": "ecs", "region": REGIONS[1]})
+    has(read(start_proof("--kind", "aurora")), "nothing was created", "us-west-2 is closed to you")
+    control("/_fault", method="DELETE")
 
 
 def failed():
@@ -171,13 +242,15 @@ def main():
     double = subprocess.Popen([sys.executable, "-B", PROJECT / "tests/fleet/moto/server.py", "80"])
     try:
         until(lambda: control("/_calls"))
+        control("/_sns", {"assume_subscriber": False})
         create_bystanders()
         before = inventory()
         if "FACTOR" in os.environ:
             control("/_settings", {"factor": float(os.environ["FACTOR"])})
+        cases = (complete, aurora, aurora_killed, refused, failed, interrupted, killed)
         for case in sys.argv[2:]:
             control("/_calls", method="DELETE")
-            {one.__name__: one for one in (complete, refused, failed, interrupted, killed)}[case]()
+            {one.__name__: one for one in cases}[case]()
             after = inventory()
             assert after == before, f"{case}: left {after - before}, and removed {before - after}"
     finally:
