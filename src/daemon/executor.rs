@@ -254,17 +254,26 @@ async fn verify(
     let (mut reported, mut report_at) = (String::new(), started + PROGRESS_INTERVAL / 2);
     // Poll quickly at first: most changes show immediately, and every wait prolongs the outage.
     let mut wait = MIN_POLL_INTERVAL;
+    let mut absent_since = None;
     loop {
         match tokio::time::timeout_at(context.deadline.into(), action.verify(context)).await {
             // A check that the deadline cut short must not replace the target's own reason.
-            Ok(Verified::NotYet { evidence })
-                if has_evidence && evidence.ends_with("in time") && context.remaining() < LAST_CHECK_MARGIN => {}
+            Ok(Verified::NotYet { .. }) if has_evidence && context.remaining() < LAST_CHECK_MARGIN => {}
             Ok(Verified::NotYet { evidence }) => {
                 (last_evidence, has_evidence) = (evidence, true);
                 blocker = context.authority.call_state().and_then(CallState::take_blocker);
             }
             Ok(verified) => return verified,
             Err(_) => return Verified::NotYet { evidence: last_evidence },
+        }
+        match context.authority.call_state().and_then(CallState::take_not_under_way) {
+            Some(stale_for) if absent_since.get_or_insert_with(Instant::now).elapsed() >= stale_for => {
+                return Verified::Lost {
+                    reason: format!("the change was accepted, and is not under way: {last_evidence}"),
+                };
+            }
+            Some(_) => {}
+            None => absent_since = None,
         }
         if Instant::now() >= report_at && reported != last_evidence {
             (reported, report_at) = (last_evidence.clone(), Instant::now() + PROGRESS_INTERVAL);

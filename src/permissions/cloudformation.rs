@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::iam::{document, policies, trust_policy};
-use super::machine::add_machine;
+use super::machine::{add_machine, email_subscription};
 use super::{ACCOUNT, Permissions};
 use crate::config::raw::File;
 
@@ -118,6 +118,8 @@ fn add_topics(stack: &mut Value, permissions: &Permissions) {
         let mut properties = json!({ "TopicName": name });
         if name.ends_with(".fifo") {
             properties["FifoTopic"] = true.into();
+        } else {
+            properties["Subscription"] = email_subscription();
         }
         let only_if = [("CreateTopics", "yes"), ("AWS::AccountId", account), ("AWS::Region", region)];
         add_resource(stack, &logical_id("Topic", arn), "AWS::SNS::Topic", &only_if, properties);

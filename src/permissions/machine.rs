@@ -4,12 +4,15 @@
 use serde_json::{Value, json};
 
 use super::iam::document;
+use providers::discovery::aws::DISCOVERY_READS;
 
 /// The condition under which these resources are created.
 const CONDITION: &str = "HasMachine";
 const SETUP_SCRIPT: &str = include_str!("machine.sh");
 /// The minutes without a sign of life after which the alarm goes off. A new machine needs about as long.
 const ALARM_MINUTES: u32 = 5;
+
+const SETUP_TIMEOUT: &str = "PT20M";
 
 fn reference(name: &str) -> Value {
     json!({ "Ref": name })
@@ -22,7 +25,8 @@ pub(super) fn add_machine(stack: &mut Value, has_role: &str) {
         "To run the daemon in this region: the URL of its Debian package for arm64. Empty for no machine.",
         "(https://[^\\s']+)?",
     );
-    stack["Parameters"]["AlarmEmail"] = text("Who is told when the daemon on that machine is dead.", "(\\S+@\\S+)?");
+    stack["Parameters"]["AlarmEmail"] =
+        text("Who gets the pages of the topics, and the alarm when the daemon is dead.", "(\\S+@\\S+)?");
     stack["Parameters"]["Network"] = json!({
         "Type": "String", "Default": "10.254.254.0/28",
         "Description": "The addresses of the machine's VPC. They matter only if you peer it, for a database login.",
@@ -37,6 +41,12 @@ pub(super) fn add_machine(stack: &mut Value, has_role: &str) {
     let resources = &mut stack["Resources"];
     resources["DefaultRoute"]["DependsOn"] = "GatewayAttachment".into();
     resources["Machine"]["DependsOn"] = json!(["DefaultRoute", "SubnetRoutes", "MachinePolicy"]);
+    // The stack waits for the machine's word. The volume has room for one machine, so an update ends the old one first.
+    // <https://docs.aws.amazon.com/AWSCloudFormation/latest/TemplateReference/aws-attribute-updatepolicy.html>
+    resources["Machine"]["CreationPolicy"] = json!({ "ResourceSignal": { "Count": 1, "Timeout": SETUP_TIMEOUT } });
+    resources["Machine"]["UpdatePolicy"] = json!({ "AutoScalingRollingUpdate": {
+        "MinInstancesInService": 0, "WaitOnResourceSignals": true, "PauseTime": SETUP_TIMEOUT,
+    } });
     for key in ["DeletionPolicy", "UpdateReplacePolicy"] {
         resources["State"][key] = "Snapshot".into();
     }
@@ -123,7 +133,9 @@ fn machine_policy() -> Value {
     ];
     document(vec![
         json!({ "Effect": "Allow", "Action": "ec2:AttachVolume", "Resource": [arn("volume/${State}"), arn("instance/*")] }),
+        json!({ "Effect": "Allow", "Action": "cloudformation:SignalResource", "Resource": reference("AWS::StackId") }),
         json!({ "Effect": "Allow", "Action": session_manager, "Resource": "*" }),
+        json!({ "Effect": "Allow", "Action": DISCOVERY_READS, "Resource": "*" }),
         json!({
             "Effect": "Allow", "Action": "cloudwatch:PutMetricData", "Resource": "*",
             "Condition": { "StringEquals": { "cloudwatch:namespace": "failoverd" } },
@@ -131,9 +143,14 @@ fn machine_policy() -> Value {
     ])
 }
 
-fn alarm() -> Resources {
+/// Returns the `Subscription` of a topic.
+pub(super) fn email_subscription() -> Value {
     let email = json!([{ "Protocol": "email", "Endpoint": reference("AlarmEmail") }]);
-    let subscription = json!({ "Fn::If": ["HasAlarmEmail", email, reference("AWS::NoValue")] });
+    json!({ "Fn::If": ["HasAlarmEmail", email, reference("AWS::NoValue")] })
+}
+
+fn alarm() -> Resources {
+    let subscription = email_subscription();
     let alarm = json!({
         "AlarmDescription": "failoverd does not answer, so nothing would be failed over.",
         "Namespace": "failoverd",

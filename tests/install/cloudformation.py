@@ -35,5 +35,9 @@ assert {"TopicName": "pages.fifo", "FifoTopic": True} in made(templates[1], "SNS
 assert made(templates[1], "Route53::HealthCheck")[0]["HealthCheckConfig"]["ResourcePath"] == "/health/east"
 
 assert "ssmmessages:OpenDataChannel" in json.dumps(machine_policy)
+assert "cloudformation:SignalResource" in json.dumps(machine_policy) and "ecs:ListClusters" in json.dumps(machine_policy)
+machine = json.loads(templates[0])["Resources"]["Machine"]
+assert machine["CreationPolicy"]["ResourceSignal"]["Count"] == 1
+assert machine["UpdatePolicy"]["AutoScalingRollingUpdate"]["WaitOnResourceSignals"]
 assert "SecurityGroupIngress" not in made(templates[0], "EC2::SecurityGroup")[0]
 assert made(templates[0], "CloudWatch::Alarm")[0]["TreatMissingData"] == "breaching"

@@ -71,10 +71,14 @@ pub(crate) fn time_within_rpo(
     if !is_stale || !inputs.monitor.is_loss_growing(scenario, now.mono) {
         return None;
     }
+    Some(scenario.rpo?.get().saturating_sub(loss.get()).saturating_sub(lead_time(inputs, scenario)?))
+}
+
+/// Returns the time from the decision to the start of the promotions, with the margin for safety.
+pub(crate) fn lead_time(inputs: Inputs<'_>, scenario: &ScenarioSettings) -> Option<Duration> {
     let plan = inputs.settings.plan(scenario.plan.as_ref()?)?;
     let lead = precheck_budget(inputs.settings, scenario).saturating_add(time_to_promotion(plan));
-    let lead = lead.saturating_mul(inputs.settings.safety_percent) / 100;
-    Some(scenario.rpo?.get().saturating_sub(loss.get()).saturating_sub(lead))
+    Some(lead.saturating_mul(inputs.settings.safety_percent) / 100)
 }
 
 /// Returns the predicted loss if it will pass the RPO while a printed command is still to work.

@@ -333,10 +333,19 @@ impl Detector {
         self.answering_for.is_some()
     }
 
+    /// True if the newest call of a provider's API got no answer. Throttling and missing rights say nothing about its
+    /// region.
+    pub(crate) fn is_api_silent(&self) -> bool {
+        matches!(self.latest_cause(), Some(CauseKind::ControlPlane | CauseKind::LocalResolver))
+    }
+
+    pub(crate) fn latest_cause(&self) -> Option<CauseKind> {
+        Some(self.latest.as_ref()?.cause.as_ref()?.kind)
+    }
+
     fn got_no_answer(&self) -> bool {
         use CauseKind::{ConnectionRefused, ConnectionReset, Timeout, Unreachable};
-        let cause = self.latest.as_ref().and_then(|latest| latest.cause.as_ref());
-        cause.is_some_and(|cause| matches!(cause.kind, ConnectionRefused | ConnectionReset | Timeout | Unreachable))
+        matches!(self.latest_cause(), Some(ConnectionRefused | ConnectionReset | Timeout | Unreachable))
     }
 
     /// Returns true if the target last reported that it rejects writes.
@@ -539,6 +548,11 @@ impl Detector {
     /// Returns the start of the failures observed since the last success.
     pub(crate) fn failing_since(&self) -> Option<MonoTime> {
         self.failing_since
+    }
+
+    /// Returns the highest lag that was measured from `since` on.
+    pub(crate) fn peak_lag(&self, since: MonoTime) -> Option<Duration> {
+        self.lags.iter().rev().take_while(|(measured, _)| *measured >= since).map(|(_, lag)| lag.time).max()
     }
 
     /// Returns the newest lag measured no later than `at`.

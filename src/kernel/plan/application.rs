@@ -95,3 +95,10 @@ pub(crate) fn grow_beside_promotion(mut switchover: Plan, failover: &Plan) -> Pl
     }
     switchover
 }
+
+/// True if the standby's database may stop serving reads when its writer is lost, as a secondary cluster of Aurora does.
+/// <https://docs.aws.amazon.com/AmazonRDS/latest/AuroraUserGuide/aurora-global-database.html#aurora-global-database.limitations>
+pub(crate) fn standby_needs_writer(settings: &Settings, scenario: &ScenarioSettings) -> bool {
+    let steps = scenario.plan.iter().filter_map(|plan| settings.plan(plan)).flat_map(|plan| &plan.steps);
+    steps.filter_map(|step| step.work.action()).any(|action| action.kind.as_str() == "rds.failover_global_cluster")
+}

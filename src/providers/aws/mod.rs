@@ -5,6 +5,7 @@ pub mod arc;
 pub mod autoscaling;
 pub mod client;
 pub mod cloudwatch;
+mod consistency;
 pub mod dynamodb;
 pub mod ecs;
 pub mod eks;

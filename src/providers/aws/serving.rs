@@ -2,12 +2,18 @@
 
 use std::time::Instant;
 
+use serde_json::Value;
+
 use crate::aws::client::read_request::ReadRequest;
 use crate::aws::client::signed::items;
 use crate::sdk::action::phases::percent_of;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
+use kernel::model::Verified;
+
+/// The share of the targets that is enough by default. One target that never starts must not hold the traffic of ten.
+const HEALTHY_PERCENT: u8 = 80;
 
 /// Returns the number of instances out of `desired` that must serve for the step to be done, rounded up.
 pub(crate) fn required_count(desired: i32, percent: Option<u8>) -> i32 {
@@ -27,20 +33,54 @@ pub(crate) fn validate_percent(report: &mut Report<'_>, path: &Path, percent: Op
     }
 }
 
-/// Returns the IDs of the healthy targets in a target group. An instance appears once for each of its ports.
+/// Returns the targets of a target group. An instance appears once for each of its ports.
 /// <https://docs.aws.amazon.com/elasticloadbalancing/latest/APIReference/API_DescribeTargetHealth.html>
+async fn fetch_targets(clients: &Clients, region: &str, group: &str, deadline: Instant) -> Result<Vec<Value>, Failure> {
+    let response = ReadRequest::describe_target_health(group).fetch(clients, region, deadline).await?.value;
+    Ok(items(&response["DescribeTargetHealthResult"]["TargetHealthDescriptions"]["member"]).to_vec())
+}
+
+/// Returns the IDs of the healthy targets in a target group.
 pub(crate) async fn healthy_targets(
     clients: &Clients,
     region: &str,
     group: &str,
     deadline: Instant,
 ) -> Result<Vec<String>, Failure> {
-    let response = ReadRequest::describe_target_health(group).fetch(clients, region, deadline).await?.value;
-    let targets = items(&response["DescribeTargetHealthResult"]["TargetHealthDescriptions"]["member"]).iter();
-    let healthy = targets.filter(|target| target["TargetHealth"]["State"] == "healthy");
+    let targets = fetch_targets(clients, region, group, deadline).await?;
+    let healthy = targets.iter().filter(|target| target["TargetHealth"]["State"] == "healthy");
     Ok(healthy.filter_map(|target| target["Target"]["Id"].as_str().map(str::to_owned)).collect())
 }
 
+/// Ends a growth whose `running` instances or tasks are up, once enough of them are healthy targets.
+///
+/// A group in which every check fails is not waited for, because its check may need the promotion that follows. Nor is
+/// one that cannot be read: the permission is optional.
+pub(crate) async fn verify_targets(
+    clients: &Clients,
+    region: &str,
+    groups: Vec<&str>,
+    running: i32,
+    evidence: String,
+    deadline: Instant,
+) -> Verified {
+    let needed = usize::try_from(required_count(running, Some(HEALTHY_PERCENT))).unwrap_or_default();
+    for group in groups {
+        let targets = match fetch_targets(clients, region, group, deadline).await {
+            Ok(targets) => targets,
+            Err(failure) if failure.is_throttled() => return failure.into_verified(),
+            Err(_) => continue,
+        };
+        let count = |state: &str| targets.iter().filter(|target| target["TargetHealth"]["State"] == state).count();
+        let healthy = count("healthy");
+        if healthy < needed && healthy + count("initial") > 0 {
+            return Verified::NotYet {
+                evidence: format!("{evidence}; {healthy} of the {needed} targets needed are healthy"),
+            };
+        }
+    }
+    Verified::yes(evidence)
+}
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -13,6 +13,25 @@ use crate::aws;
 use crate::aws::route53::records::normalize_name;
 use crate::sdk::clients::{Api, Clients, Failure};
 
+/// The permissions that `failoverd init --aws` needs.
+#[doc(hidden)]
+pub const DISCOVERY_READS: &[&str] = &[
+    "autoscaling:DescribeAutoScalingGroups",
+    "ecs:DescribeServices",
+    "ecs:ListClusters",
+    "ecs:ListServices",
+    "elasticache:DescribeGlobalReplicationGroups",
+    "elasticloadbalancing:DescribeListeners",
+    "elasticloadbalancing:DescribeLoadBalancers",
+    "elasticloadbalancing:DescribeTags",
+    "elasticloadbalancing:DescribeTargetGroups",
+    "rds:DescribeDBInstances",
+    "rds:DescribeGlobalClusters",
+    "route53:ListHostedZones",
+    "route53:ListResourceRecordSets",
+    "sns:ListTopics",
+];
+
 /// Adds the RDS read replicas of the regions to the draft.
 pub async fn discover_replicas(
     draft: &mut Draft,

@@ -126,7 +126,7 @@ impl Draft {
         let given = self.service_name.as_ref().filter(|name| name.contains('.'));
         let Some(name) = given.map(|name| name.trim_end_matches('.').to_lowercase()) else { return };
         if declared.iter().any(|service| service.is_reached_by(&name)) {
-            declared.retain(|service| service.is_reached_by(&name));
+            services::keep_reached_by(declared, &name);
         } else if has_read_names && !self.names_behind_cdn.contains(&name) {
             self.open_questions
                 .push(format!("What serves {name}: no record of it leads to a load balancer in both regions."));

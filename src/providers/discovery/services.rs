@@ -172,6 +172,16 @@ pub(super) fn group<'a>(
     (services, unassigned)
 }
 
+/// Keeps the services to which a name leads. The databases to which no name leads may be theirs too, such as a cache.
+pub(super) fn keep_reached_by(services: &mut Vec<DraftService<'_>>, name: &str) {
+    let without_name = services.iter().filter(|service| !service.has("traffic.")).flat_map(|service| &service.parts);
+    let unclaimed: Vec<_> = without_name.copied().filter(|part| part.key.starts_with("database.")).collect();
+    services.retain(|service| service.is_reached_by(name));
+    for service in services {
+        service.candidates.clone_from(&unclaimed);
+    }
+}
+
 impl DraftService<'_> {
     /// Creates a service that the words of `known_as` are matched with.
     fn named(name: &str, known_as: &str) -> Self {
@@ -217,9 +227,11 @@ impl DraftService<'_> {
             );
         }
         if !self.candidates.is_empty() {
-            table.push_str(
-                "# TODO: Which database is its own? Move that here with `rpo`, and remove the database's service.\n",
-            );
+            table.push_str(if self.has("database.") {
+                "# TODO: Does it use one of these too? Then remove its `#`.\n"
+            } else {
+                "# TODO: Which database is its own? Move that here with `rpo`, and remove the database's service.\n"
+            });
             table.extend(self.candidates.iter().map(|part| part.as_comment()));
         }
         if self.has("database.postgres") || self.has("database.mysql") {

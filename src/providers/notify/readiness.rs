@@ -26,6 +26,14 @@ impl NotifyRoute {
         result.unwrap_or_else(|error| Readiness::NotReady { reason: error.to_string() })
     }
 
+    /// Checks that a message which the receiver accepts reaches somebody, where that can be read.
+    #[doc(hidden)]
+    pub async fn check_subscribers(&self, clients: &Clients) -> Readiness {
+        let (Some(params), Some(region)) = (&self.sns, self.aws_region()) else { return Readiness::Ready };
+        let clients = clients.acting_as(self.role().as_ref());
+        sns::client::check_subscribers(&clients, &region, &params.topic, Instant::now() + DELIVERY_TIMEOUT).await
+    }
+
     fn aws_region(&self) -> Option<String> {
         let topic = self.sns.as_ref();
         let topic = topic.and_then(|params| sns::client::resolve_region(params.region.as_deref(), &params.topic).ok());
@@ -44,7 +52,10 @@ impl NotifyRoute {
         };
         let verdicts =
             check_in_region(region, needs, clients, deadline).await.into_iter().map(|finding| finding.verdict);
-        let problems = verdicts.filter(|verdict| *verdict != Readiness::Ready);
+        let problems = [self.check_subscribers(clients).await]
+            .into_iter()
+            .chain(verdicts)
+            .filter(|verdict| *verdict != Readiness::Ready);
         Ok(problems.max_by_key(|verdict| matches!(verdict, Readiness::NotReady { .. })).unwrap_or(Readiness::Ready))
     }
 

@@ -7,6 +7,9 @@ use kernel::model::{Applied, Observed, Verified};
 /// Maximum length of a reason in characters, enough for one line of a terminal or the journal.
 const MAX_REASON_CHARS: usize = 300;
 
+/// The code of a failure in which the server has ended the connection with a TLS alert.
+pub(crate) const TLS_ALERT: &str = "TlsAlert";
+
 /// The effect of a failed call on its target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureKind {

@@ -115,7 +115,7 @@ async fn send_test_page(
         return result(false, Some(error));
     }
     if !receiver.pages() {
-        return result(true, None);
+        return TestResult { verdict: receiver.route.check_subscribers(clients).await, ..result(true, None) };
     }
     if resolve_after.get() > Duration::ZERO {
         print_stderr(&format!("{name}: the test page was sent; resolving it in {resolve_after}, or on Ctrl-C\n"));
@@ -130,7 +130,8 @@ fn render_results(results: &[TestResult], style: &Style) -> String {
         let (tone, text) = match (&result.verdict, result.sent) {
             (Readiness::Ready, true) => (Tone::Good, "test page accepted".to_owned()),
             (Readiness::Ready, false) => (Tone::Good, "ready; nothing was sent".to_owned()),
-            (Readiness::Unknown { reason }, _) => (Tone::Warn, format!("unknown: {reason}")),
+            (Readiness::Unknown { reason }, true) => (Tone::Warn, format!("test page accepted; {reason}")),
+            (Readiness::Unknown { reason }, false) => (Tone::Warn, format!("unknown: {reason}")),
             (Readiness::NotReady { reason }, _) => (Tone::Bad, format!("FAILED: {reason}")),
         };
         format!("{}: {}\n", result.receiver, style.paint(tone, &sanitize(&text)))

@@ -8,7 +8,7 @@ use clap::Args;
 use serde_json::json;
 
 use crate::cli::context::{load_options, load_or_report};
-use crate::cli::exit::{Failure, print, print_json, print_verbatim};
+use crate::cli::exit::{Failure, print, print_json, print_stderr, print_verbatim};
 use crate::cli::options::Global;
 use crate::cli::reference::{new_table, table_text};
 use crate::permissions::iam::{MAX_POLICY_CHARS, Policy, policies};
@@ -135,6 +135,12 @@ pub(crate) fn iam(global: &Global, args: &IamArgs) -> Result<(), Failure> {
     if let Some(name) = &args.document {
         let names: Vec<&str> = policies.iter().map(|policy| policy.name.as_str()).collect();
         let index = select_index(name.as_deref(), &names, "policy")?;
+        if permissions.account == ACCOUNT {
+            print_stderr(
+                "warning: the configuration does not name your AWS account, so the policy has the word ACCOUNT in its place. \
+                 Add `--account \"$(aws sts get-caller-identity --query Account --output text)\"`.\n",
+            );
+        }
         return print_json(&policies[index].document);
     }
     print(&render_policies(&permissions, &policies))

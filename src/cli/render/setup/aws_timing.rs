@@ -70,7 +70,7 @@ pub(crate) fn aws_timing_notes(loaded: &Loaded, budgets: &[Option<RecoveryBudget
         on_rds.filter_map(|(scenario, budget)| Some((missing_rpo(settings, scenario, budget)?, &scenario.service)));
     notes.extend(needs.max().map(|(rpo, service)| {
         format!(
-            "An idle Multi-AZ instance of PostgreSQL fails over by itself only with an `rpo` of {} or more ({service}).",
+            "With an `rpo` below {}, the failover of an idle Multi-AZ instance of PostgreSQL may need a person ({service}).",
             format_span(rpo)
         )
     }));
@@ -129,7 +129,7 @@ mod tests {
             ("auto", usual, "goes first, for up to 8 min 6 s of the outage (shop).\n"),
             ("approve", usual, "goes first, for up to 4 min 3 s of the outage"),
             ("approve", usual, "That leaves 5 min 28 s for an approval"),
-            ("auto", usual, "only with an `rpo` of 12 min or more (shop)"),
+            ("auto", usual, "With an `rpo` below 12 min, the failover of an idle"),
             ("auto", "rto = '8m'\nrpo = '10m'", "A Multi-AZ failover can take longer"),
             ("auto", "rto = '15m'\nrpo = '4m'", "can pass the RPO before a failover starts"),
         ] {

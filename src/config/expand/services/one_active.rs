@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::compute::{Workloads, hand_over, resize, resize_in_failover};
+use super::compute::{Resize, Workloads, hand_over, resize, resize_in_failover};
 use super::followers::{disconnect_clients, promote_optional, rejoin_optional};
 use super::output::Output;
 use super::parts::Move;
@@ -160,7 +160,11 @@ impl<'a> Direction<'a> {
         // Until the fence, the name of a database still leads to a primary that works.
         let needs_promotion = self.service.declaration.standby_healthy == Some(StandbyHealthy::AfterPromotion);
         let is_healthy_late = needs_promotion || !workloads.exclusive.is_empty();
-        let mut serving = resize(&mut plan, AdjustmentKind::Grow, &workloads.overlapping, &[]);
+        // A standby that can be healthy now grows as in a failover, which waits for its targets.
+        let regions = if is_healthy_late { plan.change } else { Move { purpose: Purpose::Failover, ..plan.change } };
+        let growth =
+            Resize { change: AdjustmentKind::Grow, parts: &workloads.overlapping, regions, percent: 100, suffix: "" };
+        let mut serving = growth.add_to(&mut plan, &[]);
         if !is_healthy_late {
             serving = plan.verify_health("healthy", self.to, json!({}), &serving);
         }

@@ -3,6 +3,7 @@
 use crate::decide::approval::authorization::{current_authorization, is_approved_alone};
 use crate::decide::context::Inputs;
 use crate::decide::guards::guard::{Guard, GuardContext};
+use crate::decide::guards::lost_primary::fails_for_lost_primary;
 use crate::decide::regions::stored::Direction;
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::lineage::UnknownLoss;
@@ -64,8 +65,11 @@ pub(crate) fn fitness_guards(
     let vetoed = scenario.unless.iter().find(|veto| truth(veto) != Truth::False);
     let vetoed = vetoed.map(|veto| Hold::Vetoed { condition: veto.to_string() });
     let is_waived = |requirement: &Condition| {
-        (application == StandbyApplication::Waived || is_caused(Harm::SameFaultIgnored))
-            && required_application(inputs.settings, scenario, requirement).is_some()
+        required_application(inputs.settings, scenario, requirement).is_some_and(|probe| {
+            application == StandbyApplication::Waived
+                || fails_for_lost_primary(inputs, now, scenario, probe)
+                || is_caused(Harm::SameFaultIgnored)
+        })
     };
     let unhealthy =
         scenario.requires.iter().find(|requirement| truth(requirement) != Truth::True && !is_waived(requirement));

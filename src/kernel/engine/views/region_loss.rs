@@ -4,8 +4,10 @@
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Display;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::decide::context::Inputs;
+use crate::decide::deadline::lead_time;
 use crate::decide::guards::admit::{NotAdmitted, Occasion, Request, admit};
 use crate::decide::guards::choice::objection_hold;
 use crate::decide::guards::target::data_loss_hold;
@@ -15,17 +17,23 @@ use crate::decide::placement::duties::{Action, Upkeep};
 use crate::decide::placement::member::{
     ACTIVE, Answer, Clients, Database, Fitness, Member, Outage, OutageStage, Router, Run,
 };
+use crate::decide::placement::observe::local_failover::MIN_GRACE;
 use crate::decide::placement::observe::progress::unit_key;
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::detect::detector::Detector;
 use crate::model::indexes::ScenarioIndex;
-use crate::model::{CauseKind, Hold, Mode, Now, RegionName, ScenarioSettings, VantageId};
+use crate::model::{
+    CauseKind, Hold, HumanDuration, Mode, Now, RegionName, ReplicationPair, ScenarioSettings, VantageId,
+};
 use crate::plan::layout::{Layout, Shortfall};
 use crate::plan::left_region;
 use crate::report::protection::{Reason, Unprotected};
 use crate::report::view::{ScenarioView, VantageView};
 use crate::wording::views::ProtectionGap;
+
+/// The lag of an idle PostgreSQL on RDS climbs for five minutes, again and again. This period holds one of its peaks.
+const LAG_CYCLE: Duration = Duration::from_mins(6);
 
 /// The answers for one status. Those that services have in common are computed once.
 pub(super) struct RegionLoss<'a> {
@@ -114,7 +122,10 @@ impl<'a> RegionLoss<'a> {
                 unprotected(Reason::PlanNotReady, &condition)
             }
             Some(hold) => unprotected(reason_for(&hold), &hold),
-            None => self.check_gate(direction).or_else(|| unread_part(inputs, direction)),
+            None => self
+                .check_gate(direction)
+                .or_else(|| unread_part(inputs, direction))
+                .or_else(|| loss_at_promotion(inputs, now, direction)),
         }
     }
 
@@ -202,4 +213,21 @@ fn unread_part(inputs: Inputs<'_>, direction: Direction<'_>) -> Option<Unprotect
     let mut probes = inputs.decider.parts().probes_of(direction.service());
     let probe = probes.find(|probe| inputs.monitor.detector(probe).is_some_and(is_unread))?;
     Some(Unprotected { reason: Reason::WarmingUp, detail: ProtectionGap::Unread { probe }.to_string() })
+}
+
+/// Nothing shows when the writes of a primary end that is seen only through its provider's API, so its predicted loss
+/// grows until the promotion. Reports a standby whose recent lag leaves no room for that.
+fn loss_at_promotion(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<Unprotected> {
+    let (monitor, scenario) = (inputs.monitor, direction.scenario);
+    if inputs.ledger.open_incident(&scenario.name).is_some() {
+        return None;
+    }
+    let at_decision = |pair: &ReplicationPair| {
+        let grace = monitor.detector(pair.primary.as_ref()?)?.local_failover.as_ref()?.grace;
+        let lag = monitor.detector(&pair.standby)?.peak_lag(now.mono.minus(LAG_CYCLE))?;
+        Some(lag + scenario.confirm_for.get().max(grace.min(MIN_GRACE)))
+    };
+    let loss = HumanDuration(scenario.replication.iter().filter_map(at_decision).max()? + lead_time(inputs, scenario)?);
+    let rpo = scenario.rpo.filter(|rpo| *rpo < loss)?;
+    Some(Unprotected { reason: Reason::DataLoss, detail: ProtectionGap::LossOutgrowsRpo { loss, rpo }.to_string() })
 }

@@ -7,6 +7,7 @@ use crate::decide::context::Inputs;
 use crate::decide::failback::failback_scenario;
 use crate::decide::guards::evaluate::control_guard;
 use crate::decide::guards::guard::GuardContext;
+use crate::decide::guards::lost_primary::fails_for_lost_primary;
 use crate::decide::placement::observe::fences::is_target_cut_off;
 use crate::decide::placement::observe::servers::{Observed, foreign_record};
 use crate::decide::policy::effective_mode;
@@ -266,7 +267,10 @@ impl<'a> RunGuards<'a> {
         }
         let started = self.now.mono_of(self.run.started).minus(probe.settings.interval.get().saturating_mul(2));
         let was_overruled = self.run.purpose != Purpose::Automatic && probe.last_up < Some(started);
-        self.run.has_begun_move() || was_overruled || is_caused(Harm::SameFaultIgnored)
+        self.run.has_begun_move()
+            || was_overruled
+            || fails_for_lost_primary(self.inputs, self.now, &self.scenario, &probe.settings.name)
+            || is_caused(Harm::SameFaultIgnored)
     }
 
     /// Returns the conditions that the target side must meet. For a failback, the scenario's probes in the home region

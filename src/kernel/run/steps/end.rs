@@ -12,7 +12,8 @@ use crate::model::indexes::StepIndex;
 use crate::model::response::purpose::DAEMON_ACTOR;
 use crate::model::text::without_output;
 use crate::model::{
-    Applied, DrillVerdict, Importance, JournalEntry, NoticeKind, Now, OnError, Outputs, Phase, RunId, StepEnd, WallTime,
+    Applied, DrillVerdict, EffectKind, Importance, JournalEntry, NoticeKind, Now, OnError, Outputs, Phase, RunId,
+    StepEnd, WallTime,
 };
 use crate::notify::context::Emitter;
 use crate::plan::router_check::is_router_check;
@@ -68,6 +69,7 @@ pub(crate) fn done(evidence: String, already: bool) -> StepEnd {
 /// Handles a failed step according to its plan's error policy.
 pub(crate) fn fail_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex, reason: String) {
     let run = cx.journal.run(&driver.run);
+    let is_refused = matches!(run.steps[index].state, StepState::Applied(Applied::Refused { .. }));
     if !run.is_drill()
         && let Some(epoch) = driver.steps[index].newer_epoch()
         && let Some(scenario) = cx.settings.scenario(&run.scenario)
@@ -75,7 +77,31 @@ pub(crate) fn fail_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, 
         // No probe may be able to read it, and the next attempt would have a higher epoch.
         record_epoch(&mut cx.decide_context(), now, &scenario.service, epoch);
     }
+    if is_refused && cancel_managed_switchover(cx, now, driver, index, &reason) {
+        return;
+    }
     fail_or_stop(cx, now, driver, index, reason, None);
+}
+
+/// Ends a switchover that consists of one call, which the provider has refused or dropped. Both sides are as they were,
+/// although that call is the point of no return. Returns `false` for any other step.
+pub(crate) fn cancel_managed_switchover(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    driver: &mut Driver,
+    index: StepIndex,
+    reason: &str,
+) -> bool {
+    let run = cx.journal.run(&driver.run);
+    let is_only_change = run.promotions().any(|step| step == index)
+        && run.promotions().all(|step| step == index || !run.may_have_changed(step))
+        && run.steps_with(EffectKind::Fence).next().is_none();
+    let cause = run.step_failure(index, reason);
+    let is_cancelled = run.is_switchover() && is_only_change && abandon(cx, now, &driver.run, cause);
+    if is_cancelled {
+        end_step(cx, now, driver, index, StepEnd::Failed { reason: reason.to_owned() });
+    }
+    is_cancelled
 }
 
 /// Fails or stops a step. `recheck` is the phase to repeat while it is stopped, so that it can resume

@@ -14,7 +14,7 @@ use crate::run::context::RunContext;
 use crate::run::state::activity::{ActivityState, CALL_GRACE, ObservedChange};
 use crate::run::state::driver::Driver;
 use crate::run::steps::call::dispatch_call;
-use crate::run::steps::end::{done, end_step, fail_step, resume_step, stop_step, time_out};
+use crate::run::steps::end::{cancel_managed_switchover, done, end_step, fail_step, resume_step, stop_step, time_out};
 use crate::run::steps::retry::{backoff, is_out_of_attempts, response_deadline};
 use crate::wording::steps::{CallFailure, StepFailure};
 use crate::wording::stops::Resumption;
@@ -210,6 +210,12 @@ fn on_verified(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: St
         return;
     }
     let already = run.steps[index].attempts == 0;
+    if let Verified::Lost { reason } = &verified
+        && cancel_managed_switchover(cx, now, driver, index, reason)
+    {
+        return;
+    }
+    let run = cx.journal.run(&driver.run);
     match verified {
         Verified::Yes { evidence, outputs } => {
             let end = StepEnd::Done { evidence, already, outputs };

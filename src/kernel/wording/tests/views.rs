@@ -28,6 +28,7 @@ fn protection_gap_examples() -> String {
         ApplicationFails { region: to },
         Unread { probe: &"shop-route53-west".into() },
         LongReplay { standby: &"shop-db-west".into(), time: HumanDuration::secs(600), rto: HumanDuration::secs(120) },
+        LossOutgrowsRpo { loss: HumanDuration::secs(590), rpo: HumanDuration::secs(480) },
         LongTtl { record: &"shop-route53-east".into(), ttl: HumanDuration::secs(300), rto: HumanDuration::secs(120) },
         RouterFails,
         RolesChanging { from, to },

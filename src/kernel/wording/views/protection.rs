@@ -25,6 +25,7 @@ pub(crate) enum ProtectionGap<'a> {
     Unread { probe: &'a ProbeName },
     LongReplay { standby: &'a ProbeName, time: HumanDuration, rto: HumanDuration },
     LongTtl { record: &'a ProbeName, ttl: HumanDuration, rto: HumanDuration },
+    LossOutgrowsRpo { loss: HumanDuration, rpo: HumanDuration },
     RouterFails,
     RolesChanging { from: &'a RegionName, to: &'a RegionName },
 }
@@ -72,6 +73,11 @@ impl fmt::Display for ProtectionGap<'_> {
             Self::LongReplay { standby, time, rto } => {
                 write!(f, "a failover would miss the RTO of {rto}: {standby} needs {time} to replay its backlog")
             }
+            Self::LossOutgrowsRpo { loss, rpo } => write!(
+                f,
+                "a failover may need a person: its predicted loss can grow to {loss} before the promotion, and the RPO is \
+                 {rpo}. Allow a longer `rpo`, or add a database login"
+            ),
             Self::LongTtl { record, ttl, rto } => write!(
                 f,
                 "a failover would miss the RTO of {rto}: the record that {record} reads has a TTL of {ttl}; lower it \

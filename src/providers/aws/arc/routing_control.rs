@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::{ArcRoutingControl, ArcState, control_name};
 use crate::aws;
+use crate::aws::consistency::STALE_READ;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind, LimitedApi};
 use crate::sdk::failure::WriteFailure;
@@ -195,7 +196,11 @@ impl TryAction for SetRoutingControls {
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         let (states, _) = self.read(call_deadline(context, WRITE_TIMEOUT)).await?;
         let evidence = describe_states(&states);
-        Ok(if states == self.params.states { Verified::yes(evidence) } else { Verified::NotYet { evidence } })
+        Ok(if states == self.params.states {
+            Verified::yes(evidence)
+        } else {
+            context.not_under_way(evidence, STALE_READ)
+        })
     }
 
     async fn try_compensate(&self, context: &ActionContext, before: &Value) -> ActionResult<Applied> {

@@ -30,7 +30,8 @@ pub struct AutoscalingPart {
     keep_limits: Option<bool>,
     /// Share of the instances, from 1 to 100, at which the group has grown enough for traffic to move (default: 100).
     done_at_percent: Option<u8>,
-    /// Whether a failover waits until the instances are healthy in the load balancer's target groups (default: false).
+    /// Whether a move waits until all instances are healthy in the load balancer's target groups (default: false, which
+    /// waits for 80 % of them, and only in a group whose health check can pass).
     healthy_targets: Option<bool>,
 }
 
@@ -46,7 +47,7 @@ impl Part for AutoscalingPart {
             active_only: part.active_only,
             keep_limits: part.keep_limits,
         };
-        // A switchover grows before the promotion, when a health check that writes cannot pass.
+        // Only a standby that cannot be healthy before its promotion grows for the purpose of a switchover.
         let waits_for_targets = grows && change.purpose != Purpose::Switchover;
         sizes.steps(stage, change, source, Verb::SetDesired, |desired, exact| {
             json!({

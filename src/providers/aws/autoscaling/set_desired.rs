@@ -10,12 +10,13 @@ use serde_json::Value;
 use super::AutoscalingSetDesired;
 use super::listing::find_group;
 use crate::aws;
-use crate::aws::serving::{healthy_targets, required_count};
+use crate::aws::consistency::STALE_READ;
+use crate::aws::serving::{healthy_targets, required_count, verify_targets};
 use crate::sdk::action::autoscaler::{EPOCH_TAG, TAG_TIMEOUT, warn_if_untagged};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, is_enough};
 use crate::sdk::clients::{Clients, Failure};
-use crate::sdk::failure::one_line;
-use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
+use crate::sdk::failure::{FailureKind, WriteFailure, one_line};
+use crate::sdk::traits::{ActionContext, ActionError, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 /// A failed launch that is older says nothing about the present.
@@ -213,13 +214,23 @@ impl TryAction for SetDesired {
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
         // A scaling policy or a new minimum may have grown the group since it was observed.
-        let current = self.claim(context, deadline).await?.desired_capacity().unwrap_or(-1);
+        let asg = self.claim(context, deadline).await?;
+        let (current, max) = (asg.desired_capacity().unwrap_or(-1), asg.max_size().unwrap_or(i32::MAX));
         if self.is_met(current) {
             return Ok(Applied::Accepted {
                 evidence: format!("{} has a desired capacity of {current} instances", self.params.group),
             });
         }
-        self.set_capacity(context, self.desired, deadline).await
+        match self.set_capacity(context, self.desired, deadline).await {
+            // The maximum could not be raised. What it allows is better than nothing.
+            Err(error @ ActionError::Write(WriteFailure(Failure { kind: FailureKind::Refused, .. })))
+                if current < max && max < self.desired =>
+            {
+                self.set_capacity(context, max, deadline).await?;
+                Err(error.after_change(&format!("{} has grown to its maximum of {max}", self.params.group)))
+            }
+            applied => applied,
+        }
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
@@ -232,8 +243,17 @@ impl TryAction for SetDesired {
             self.params.group,
             total(&weights)
         );
-        if self.is_met(capacity) && self.is_reached(&weights) {
-            return Ok(Verified::yes(evidence));
+        if !self.is_met(capacity) {
+            return Ok(context.not_under_way(evidence, STALE_READ));
+        }
+        if self.is_reached(&weights) {
+            if self.params.healthy_targets || self.params.exact {
+                return Ok(Verified::yes(evidence));
+            }
+            let needed = required_count(self.desired, self.params.done_at_percent);
+            let running = i32::try_from(weights.len()).map_or(needed, |instances| instances.min(needed));
+            let groups = Vec::from_iter(target_groups(&asg));
+            return Ok(verify_targets(&self.clients, &self.params.region, groups, running, evidence, deadline).await);
         }
         Ok(match self.launch_failure(&asg, deadline).await {
             Some(reason) => context.stalled(&reason, &evidence),

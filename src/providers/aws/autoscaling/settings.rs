@@ -75,6 +75,8 @@ impl RequiredPermissions for AutoscalingSetDesired {
             params.healthy_targets
         })
         .conditional("with `healthy_targets`"),
+        Requirement::aws_everywhere(&["elasticloadbalancing:DescribeTargetHealth"])
+            .optional("to wait for targets that start"),
     ];
 }
 

@@ -78,6 +78,7 @@ mark_outputs! {
     #[cfg(feature = "secretsmanager")] aws_sdk_secretsmanager::operation::get_secret_value::GetSecretValueOutput,
     aws_sdk_sts::operation::get_caller_identity::GetCallerIdentityOutput,
     // The items that the paginators of `Describe…` and `List…` operations collect.
+    aws_sdk_sns::operation::get_topic_attributes::GetTopicAttributesOutput,
     Vec<aws_sdk_rds::types::DbInstance>,
     Vec<aws_sdk_route53::types::HealthCheck>,
     Vec<aws_sdk_route53::types::HostedZone>,

@@ -15,8 +15,8 @@ use crate::sdk::config::values::arn::Arn;
 use kernel::model::{EffectKind, HumanDuration, Repeat, Touch};
 
 /// `ecs.update_service` sets the number of tasks of an ECS service, starts a new deployment, or both. Done when the
-/// desired number of tasks is running and only one deployment is left, which is completed. A deployment that ECS
-/// rolls back or replaces fails the step.
+/// desired number of tasks is running. A deployment that the step starts must be completed, and fails the step if
+/// ECS rolls it back or replaces it.
 ///
 /// ECS does not record who requested a deployment. If the outcome of the call is unknown, another deployment is
 /// started, which is harmless. An undo restores the number of tasks, and not the deployment. The tag
@@ -113,6 +113,8 @@ impl RequiredPermissions for EcsUpdateService {
             params.healthy_targets
         })
         .conditional("with `healthy_targets`"),
+        Requirement::aws_everywhere(&["elasticloadbalancing:DescribeTargetHealth"])
+            .optional("to wait for targets that start"),
     ];
 }
 

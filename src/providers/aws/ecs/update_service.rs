@@ -10,7 +10,8 @@ use serde_json::Value;
 use super::EcsUpdateService;
 use super::deployment::{Rollout, StartedDeployment, placement_failure, primary_deployment, rollout_status};
 use crate::aws;
-use crate::aws::serving::{healthy_targets, required_count};
+use crate::aws::consistency::STALE_READ;
+use crate::aws::serving::{healthy_targets, required_count, verify_targets};
 use crate::sdk::action::autoscaler::{EPOCH_TAG, TAG_TIMEOUT, warn_if_untagged};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, is_enough};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
@@ -203,7 +204,9 @@ impl TryAction for UpdateService {
         let mut evidence =
             format!("{}: {}, {deployments} deployments", self.params.service, describe_tasks(&ecs_service));
         let rollout = rollout_status(&ecs_service, self.started_deployment(context).as_ref(), Timestamp::now());
-        if let Rollout::Failed(reason) = rollout {
+        if let Rollout::Failed(reason) = &rollout
+            && self.params.force_new_deployment
+        {
             // A retry of the step starts a new deployment.
             self.clients.forget_change(&self.deployment_key());
             return Ok(Verified::Failed { reason: Failure::refused(format!("{evidence}: {reason}")).reason });
@@ -216,10 +219,19 @@ impl TryAction for UpdateService {
         let desired = self.desired.unwrap_or(ecs_service.desired_count());
         let has_surplus = ecs_service.running_count() > desired
             && !is_enough(ecs_service.running_count(), desired, self.params.exact);
-        let is_serving = serving >= required_count(desired, self.params.done_at_percent) && !has_surplus;
-        let is_deployed = deployments <= 1 && (rollout == Rollout::Completed || !self.params.force_new_deployment);
+        let needed = required_count(desired, self.params.done_at_percent);
+        let is_serving = serving >= needed && !has_surplus;
+        // The tasks of every deployment serve, so somebody else's rollout is not waited for.
+        let is_deployed = !self.params.force_new_deployment || (deployments <= 1 && rollout == Rollout::Completed);
+        if !self.is_met(ecs_service.desired_count()) && !self.params.force_new_deployment {
+            return Ok(context.not_under_way(evidence, STALE_READ));
+        }
         if self.is_met(ecs_service.desired_count()) && is_serving && is_deployed {
-            return Ok(Verified::yes(evidence));
+            if self.params.healthy_targets || self.params.exact {
+                return Ok(Verified::yes(evidence));
+            }
+            let groups = target_groups(&ecs_service);
+            return Ok(verify_targets(&self.clients, &self.params.region, groups, needed, evidence, deadline).await);
         }
         Ok(match placement_failure(&ecs_service, Timestamp::now()) {
             Some(reason) => context.stalled(&one_line(reason), &evidence),

@@ -10,6 +10,7 @@ use super::ElasticacheFailover;
 use super::membership::fetch_group;
 use super::status::is_serving;
 use crate::aws;
+use crate::aws::consistency::LATE_START;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
@@ -181,6 +182,8 @@ impl TryAction for Failover {
             format!("{} is {}, and its primary is {}", self.params.replication_group, group.status, group.primary);
         Ok(if self.has_failed_over(&group) && is_serving(&group.status) {
             Verified::yes(evidence)
+        } else if group.status == "available" {
+            context.not_under_way(evidence, LATE_START)
         } else {
             Verified::NotYet { evidence }
         })

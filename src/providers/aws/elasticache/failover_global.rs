@@ -10,6 +10,7 @@ use super::ElasticacheFailoverGlobal;
 use super::membership::fetch_datastore;
 use super::status::is_settled;
 use crate::aws;
+use crate::aws::consistency::STALE_READ;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::readiness::database::Question;
@@ -122,7 +123,13 @@ impl TryAction for FailoverGlobal {
         let GlobalState { status, primary, is_promoted } =
             self.fetch_global(call_deadline(context, READ_TIMEOUT)).await?;
         let evidence = format!("{} is {status}, and its primary is {primary}", self.params.global_replication_group);
-        Ok(if is_promoted && is_settled(&status) { Verified::yes(evidence) } else { Verified::NotYet { evidence } })
+        Ok(if is_promoted && is_settled(&status) {
+            Verified::yes(evidence)
+        } else if is_settled(&status) {
+            context.not_under_way(evidence, STALE_READ)
+        } else {
+            Verified::NotYet { evidence }
+        })
     }
 
     fn verify_interval(&self) -> Duration {

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::GlobalacceleratorSetDial;
 use super::settings::API_REGION;
 use crate::aws;
+use crate::aws::consistency::STALE_READ;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure, LimitedApi};
 use crate::sdk::probe::traffic::{ReadTraffic, Traffic};
@@ -118,7 +119,7 @@ impl TryAction for SetDial {
         let dial = self.fetch_dial(deadline).await?;
         let evidence = format!("the dial is at {dial} %");
         if !self.is_desired(dial) {
-            return Ok(Verified::NotYet { evidence });
+            return Ok(context.not_under_way(evidence, STALE_READ));
         }
         Ok(if self.is_deployed(deadline).await? {
             Verified::yes(evidence)

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::IamDeactivateAccessKey;
 use crate::aws;
+use crate::aws::consistency::STALE_READ;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
@@ -91,7 +92,7 @@ impl TryAction for DeactivateAccessKey {
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         Ok(match self.fetch_status(call_deadline(context, READ_TIMEOUT)).await? {
             StatusType::Inactive => Verified::yes(format!("{} is inactive", self.describe_key())),
-            status => Verified::NotYet { evidence: format!("{} is {}", self.describe_key(), status.as_str()) },
+            status => context.not_under_way(format!("{} is {}", self.describe_key(), status.as_str()), STALE_READ),
         })
     }
 }

@@ -6,6 +6,7 @@ use aws_sdk_rds::types::{DbClusterSnapshot, DbSnapshot};
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
+use kernel::model::parse_time;
 
 /// Maximum number of pages of snapshots that are read, at 100 per page. By default RDS allows 100 manual snapshots.
 pub(crate) const MAX_SNAPSHOT_PAGES: usize = 20;
@@ -39,7 +40,7 @@ impl From<InvalidRestoreTime> for Failure {
 pub(crate) fn parse_restore_time(text: &str) -> Result<Option<Timestamp>, InvalidRestoreTime> {
     match text {
         "latest" => Ok(None),
-        text => text.parse().map(Some).map_err(|_| InvalidRestoreTime { value: text.to_owned() }),
+        text => parse_time(text).map(Some).map_err(|_| InvalidRestoreTime { value: text.to_owned() }),
     }
 }
 

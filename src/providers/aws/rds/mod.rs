@@ -4,6 +4,7 @@ mod api;
 mod backups;
 mod cluster;
 mod dependents;
+mod differences;
 mod encryption;
 mod events;
 pub mod instance;

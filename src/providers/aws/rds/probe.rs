@@ -315,7 +315,10 @@ impl Rds {
                 return Err(ProbeError::local(CauseKind::Protocol, message));
             }
             _ if state.has_no_instances => {
-                return Err(ProbeError::target(CauseKind::Unhealthy, format!("{message}, and has no instance")));
+                return Err(ProbeError::target(
+                    CauseKind::Unhealthy,
+                    format!("{message}, and has no instance: it is headless"),
+                ));
             }
             Availability::Changing => Some(Cause::new(CauseKind::Unhealthy, message)),
             Availability::Serving => {

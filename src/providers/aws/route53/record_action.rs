@@ -15,6 +15,7 @@ use super::records::{
 };
 use super::settings::RecordScope;
 use crate::aws;
+use crate::aws::consistency::STALE_READ;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::action::router::Rewrite;
 use crate::sdk::clients::{Clients, Failure, FailureKind};
@@ -394,7 +395,7 @@ impl TryAction for RecordAction {
         if !zone.diff.is_met {
             let evidence = format!("{} does not point there", self.name);
             return Ok(if in_sync {
-                Verified::NotYet { evidence }
+                context.not_under_way(evidence, STALE_READ)
             } else {
                 Verified::Lost { reason: format!("{evidence}, and Route 53 knows no change that is pending") }
             });

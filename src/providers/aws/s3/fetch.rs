@@ -11,6 +11,7 @@ use tokio::io::AsyncWriteExt;
 
 use super::{Holds, S3Fetch};
 use crate::aws;
+use crate::aws::consistency::STALE_READ;
 use crate::aws::s3::client::{Object, list_objects, timestamp};
 use crate::postgres::client::dump::{Dump, DumpFormat, HEAD_BYTES};
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, check_backup_age};
@@ -315,6 +316,6 @@ impl TryAction for Fetch {
                 return Ok(Verified::Yes { evidence: format!("{file} is {url} of {}", object.modified), outputs });
             }
         }
-        Ok(Verified::NotYet { evidence: format!("{file} is not an object of {}", self.source_url()) })
+        Ok(context.not_under_way(format!("{file} is not an object of {}", self.source_url()), STALE_READ))
     }
 }

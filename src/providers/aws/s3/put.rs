@@ -11,6 +11,7 @@ use serde_json::Value;
 use super::S3Put;
 use super::client::list_objects;
 use crate::aws;
+use crate::aws::consistency::STALE_READ;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, single_output};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::retention::{Backups, KEPT, keep_backup};
@@ -178,7 +179,7 @@ impl TryAction for Put {
         let (Listing { is_uploaded, backups }, key) = (self.list(context).await?, self.key(context));
         let url = format!("s3://{}/{key}", self.params.bucket);
         if !is_uploaded {
-            return Ok(Verified::NotYet { evidence: format!("{url} is not listed") });
+            return Ok(context.not_under_way(format!("{url} is not listed"), STALE_READ));
         }
         let mut outputs = single_output("key", &key);
         outputs.insert(KEPT.name.into(), backups.describe());

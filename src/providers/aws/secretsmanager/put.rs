@@ -9,6 +9,7 @@ use sha2::{Digest, Sha256};
 use super::SecretsmanagerPut;
 use super::edit::edit_json;
 use crate::aws;
+use crate::aws::consistency::STALE_READ;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::hex;
@@ -233,7 +234,7 @@ impl TryAction for Put {
         Ok(if is_up_to_date {
             Verified::yes(format!("{} reads as wanted in version {version}", self.describe()))
         } else {
-            Verified::NotYet { evidence: format!("{} differs in version {version}", self.describe()) }
+            context.not_under_way(format!("{} differs in version {version}", self.describe()), STALE_READ)
         })
     }
 }

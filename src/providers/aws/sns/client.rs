@@ -4,12 +4,14 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use aws_sdk_sns::operation::publish::builders::PublishFluentBuilder;
 
+use crate::aws;
 use crate::sdk::clients::Clients;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::validate_aws_region;
 use crate::sdk::config::values::arn::region_from_arn;
 use crate::sdk::failure::Failure;
+use kernel::model::Readiness;
 
 /// The operation name used in error messages.
 pub const OPERATION: &str = "sns Publish";
@@ -68,6 +70,30 @@ pub async fn prepare(
     // its delivery is in doubt, so each attempt gets a new ID.
     let dedup_id = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
     Ok(request.message_group_id("failoverd").message_deduplication_id(format!("{dedup_id:x}")))
+}
+
+/// Checks that the topic exists and has a subscriber. SNS accepts a message also if nobody gets it.
+/// <https://docs.aws.amazon.com/sns/latest/api/API_GetTopicAttributes.html>
+pub(crate) async fn check_subscribers(clients: &Clients, region: &str, topic: &str, deadline: Instant) -> Readiness {
+    let read = async {
+        let client = clients.paced("sns", region, deadline).await?.api(aws_sdk_sns::Client::new);
+        aws::read("sns GetTopicAttributes", deadline, client.get_topic_attributes().topic_arn(topic).send()).await
+    };
+    let attributes = match read.await {
+        Ok(response) => response.attributes.unwrap_or_default(),
+        Err(failure) if failure.code.as_deref() == Some("NotFound") => {
+            return Readiness::NotReady { reason: format!("the topic {topic} does not exist: create it in {region}") };
+        }
+        // A policy of an earlier release does not allow the call.
+        Err(failure) => return Readiness::Unknown { reason: format!("its subscribers cannot be read: {failure}") },
+    };
+    let count = |name: &str| attributes.get(name).and_then(|count| count.parse::<u64>().ok());
+    let remedy = match (count("SubscriptionsConfirmed"), count("SubscriptionsPending")) {
+        (Some(0), Some(1..)) => "confirm the subscription that is pending",
+        (Some(0), _) => "add one with `aws sns subscribe`",
+        _ => return Readiness::Ready,
+    };
+    Readiness::NotReady { reason: format!("the topic {topic} has no subscriber, so a page reaches nobody: {remedy}") }
 }
 
 /// Makes a subject valid for SNS: printable ASCII, at most 99 characters, starting with a letter, digit or punctuation

@@ -39,7 +39,7 @@ impl TryAction for Publish {
         aws::warm(&self.clients, &self.region, aws_sdk_sns::Client::new).await;
     }
 
-    /// Checks nothing: IAM permissions are checked separately, and a publish-only identity cannot inspect the topic.
+    /// Checks nothing: IAM permissions are checked separately, and a message that reaches nobody stops no run.
     async fn try_ready(&self, _context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         Ok(Vec::new())
     }

@@ -6,11 +6,8 @@ use std::time::Instant;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Requirements;
-use crate::aws;
 use crate::aws::sns::client as sns;
-use crate::aws::sns::client::Message;
-use crate::aws::sns::client::{topic_region, validate_topic};
+use crate::aws::sns::client::{Message, topic_region, validate_topic};
 use crate::notify::delivery::DELIVERY_TIMEOUT;
 use crate::notify::error::DeliveryError;
 use crate::notify::parameters::{NotifierContext, ReceiverParameters};
@@ -21,6 +18,7 @@ use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::values::arn::Arn;
 use crate::sdk::traits::AnyNotifier;
+use crate::{Requirements, aws};
 use kernel::model::{Audience, Notice};
 
 /// An Amazon SNS topic.
@@ -37,6 +35,8 @@ pub struct NotifySns {
 impl RequiredPermissions for NotifySns {
     const NEEDS: &'static [Requirement<Self>] = &[
         Requirement::aws(&["sns:Publish"], |route| Arn::parse(&route.topic).into_iter().collect()),
+        Requirement::aws(&["sns:GetTopicAttributes"], |route: &Self| Arn::parse(&route.topic).into_iter().collect())
+            .optional("to see that it has a subscriber"),
         Requirement::kms_key(&["kms:Decrypt", "kms:GenerateDataKey"], "an encrypted topic", "sns", |route| {
             Some(Arn::parse(&route.topic)?.region().to_owned())
         }),

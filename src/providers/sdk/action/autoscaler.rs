@@ -12,10 +12,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::phases::{WRITE_TIMEOUT, call_deadline};
-use crate::sdk::clients::{Failure, FailureKind};
-use crate::sdk::failure::WriteFailure;
-use crate::sdk::traits::partial;
-use crate::sdk::traits::{Action, ActionContext, AnyAction, Denied, ReadyContext};
+use crate::sdk::failure::{Failure, FailureKind, WriteFailure};
+use crate::sdk::traits::{Action, ActionContext, AnyAction, Denied, ReadyContext, partial};
 use kernel::model::{Applied, Aspect, Finding, Observed, Readiness, Verified};
 
 /// The AWS tag that holds the note.
@@ -26,7 +24,9 @@ pub(crate) const EPOCH_TAG: &str = "failoverd:epoch";
 pub(crate) const TAG_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum time that scaling waits for a read of the autoscaler.
 const AUTOSCALER_READ_TIMEOUT: Duration = Duration::from_secs(4);
-const PLANNED_LIMITS_KEY: &str = "limits in a run";
+/// The attempt from which a step sets its count although the autoscaler is too busy to take new limits.
+const LIMIT_ATTEMPTS: u32 = 3;
+pub(crate) const PLANNED_LIMITS_KEY: &str = "limits in a run";
 
 /// The minimum and maximum size of an autoscaler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -216,7 +216,7 @@ impl<A: Autoscaler> Action for WithAutoscalerLimits<A> {
 
     async fn apply(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
         let change = if before["limits_fit"] == true { Ok(None) } else { self.pending_change(context).await };
-        let limits_may_be_read_later =
+        let mut limits_may_be_set_later =
             change.as_ref().is_err_and(|failure| failure.kind.before_sending() == FailureKind::Again);
         let mut has_changed_limits = false;
         let suffix = match change {
@@ -227,18 +227,25 @@ impl<A: Autoscaler> Action for WithAutoscalerLimits<A> {
                     has_changed_limits = true;
                     format!("; the limits of {} went from {} to {to}", state.name, state.bounds)
                 }
-                Err(failure) if failure.kind == FailureKind::Denied && self.count <= state.bounds.max => {
+                Err(failure)
+                    if failure.kind.before_sending() == FailureKind::Again && context.attempt < LIMIT_ATTEMPTS =>
+                {
+                    return Ok(failure.into_applied());
+                }
+                Err(failure) => {
+                    limits_may_be_set_later = failure.kind.before_sending() == FailureKind::Again;
                     format!("; {} may undo it: {failure}", state.name)
                 }
-                Err(failure) => return Ok(failure.into_applied()),
             },
         };
         let outcome = self.action.apply(context, before).await?;
         let applied = if has_changed_limits { partial::after_write(outcome) } else { outcome };
         Ok(match applied {
             Applied::Accepted { evidence } => Applied::Accepted { evidence: evidence + &suffix },
-            // The unreadable limits may be the reason that the count was rejected.
-            Applied::Refused { reason, .. } if limits_may_be_read_later => Applied::Refused { reason, again: true },
+            // The old limits may be the reason that the count was rejected.
+            Applied::Refused { reason, again } => {
+                Applied::Refused { reason: reason + &suffix, again: again || limits_may_be_set_later }
+            }
             other => other,
         })
     }

@@ -11,6 +11,7 @@ use super::authority::{Authority, Denied};
 use super::error::ActionError;
 use super::permit::Permit;
 use crate::sdk::config::SecretText;
+use crate::sdk::sync::lock;
 use kernel::model::{Applied, Blocker, Epoch, Finding, Observed, RunId, StepName, Verified};
 
 pub(super) const CANNOT_BE_UNDONE: &str = "this action cannot be undone";
@@ -76,6 +77,15 @@ impl ActionContext {
     pub(crate) fn stalled(&self, reason: &str, evidence: &str) -> Verified {
         self.report_blocker(Blocker::Stalled);
         Verified::stalled(reason, evidence)
+    }
+
+    /// Returns the result of a `verify` that finds the change neither done nor under way. The change counts as lost once
+    /// every read has said so for `stale_for`.
+    pub(crate) fn not_under_way(&self, evidence: String, stale_for: Duration) -> Verified {
+        if let Some(call) = self.authority.call_state() {
+            *lock(&call.stale_for) = Some(stale_for);
+        }
+        Verified::NotYet { evidence }
     }
 
     /// Returns the start of the call, if the executor has made it. A call may build its action anew for each poll.

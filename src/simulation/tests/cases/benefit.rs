@@ -146,3 +146,18 @@ fn approved_pilot_light_is_grown_and_checked_before_the_fence() {
     case.approve();
     case.expect_moved(20);
 }
+
+#[test]
+fn standby_that_fails_with_the_primary_is_promoted_and_gets_traffic_when_healthy() {
+    for database in ["postgres", "redis", "rds"] {
+        let mut case = Case::new(Setup { database, ..Setup::default() });
+        case.run_for(5);
+        case.lose(A);
+        case.break_health(B);
+        case.expect(90, |case| case.is_writable(SHOP, B));
+        case.run_for(3);
+        assert_eq!(case.traffic(SHOP), A, "{}", case.trace());
+        case.repair_health(B);
+        case.expect_moved(20);
+    }
+}

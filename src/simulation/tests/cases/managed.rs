@@ -275,26 +275,40 @@ fn printed_command_works_ten_minutes_later() {
 }
 
 #[test]
-fn wait_for_multi_az_fits_the_advised_rpo_and_is_announced_if_it_does_not() {
+fn wait_for_multi_az_ends_within_the_rpo_and_is_announced_if_it_cannot() {
     // An idle PostgreSQL source reports five minutes, in a datapoint that is three minutes old.
-    for (rpo, moves) in [(720, true), (600, false)] {
+    for (rpo, start) in [(720, Some(178..186)), (630, Some(90..110)), (530, None)] {
         let mut case = managed(Mode::Auto, true);
         case.reload(|settings| settings.scenarios.iter_mut().for_each(|own| own.rpo = Some(HumanDuration::secs(rpo))));
+        case.report_lag(480);
+        case.run_for(2);
+        assert_eq!(case.reason() == Some(Reason::DataLoss), start.is_none(), "{}", case.trace());
         case.database(SHOP, A, "has failed unnoticed");
         case.break_health(A);
-        for second in 0..170 {
+        let started = (0..200).find(|second| {
             case.report_lag(480 + second);
             case.run_for(1);
+            case.runs_of("failover") > 0
+        });
+        assert_eq!(case.pages("it would lose more than the RPO"), usize::from(start.is_none()), "{}", case.trace());
+        match start {
+            Some(range) => assert!(range.contains(&started.unwrap()), "{started:?}\n{}", case.trace()),
+            None => assert_eq!(started, None),
         }
-        assert_eq!(
-            (case.runs_of(""), case.pages("it would lose more than the RPO")),
-            (0, usize::from(!moves)),
-            "{}",
-            case.trace()
-        );
-        case.report_lag(660);
-        assert_eq!(case.run_until(90, |case| case.is_writable(SHOP, B)), moves, "{}", case.trace());
     }
+}
+
+#[test]
+fn switchover_does_not_hide_the_loss_of_its_region() {
+    let mut case = managed(Mode::Auto, false);
+    case.step("fence", "is not confirmed");
+    case.command(Command::Switchover { service: Some("shop".into()), region: None, except: Vec::new(), to: None })
+        .expect("accepted");
+    case.expect(30, |case| !case.is_writable(SHOP, A));
+    case.run_for(10);
+    assert_eq!(case.ledger().open_incidents().count(), 0, "its own fence is no outage");
+    case.lose(A);
+    case.expect(15, |case| case.ledger().open_incidents().count() == 1);
 }
 
 #[test]

@@ -64,11 +64,14 @@ async fn group_scales_up_once_and_waits_for_instances() -> Result<()> {
     expect_accepted(action.compensate(&prior_state).await)?;
     assert_eq!(moto.cli(WEST, &describe_args).await?["AutoScalingGroups"][0]["DesiredCapacity"], 1);
     expect_refused(action.compensate(&Value::Null).await, false)?;
+    expect_unknown(scale_to("web", 5).apply().await)?;
+    assert_eq!(moto.cli(WEST, &describe_args).await?["AutoScalingGroups"][0]["DesiredCapacity"], 4, "its maximum");
     for (group, desired, expected) in [("web", 5, "may have 0 to 4"), ("none", 1, "no Auto Scaling group")] {
         let reason = expect_impossible(scale_to(group, desired).observe().await)?;
         ensure!(reason.contains(expected), "{reason}");
         expect_refused(scale_to(group, desired).apply().await, false)?;
     }
+    expect_accepted(scale_to("web", 4).compensate(&prior_state).await)?;
     moto.inject_fault(Fault::error(400, "ScalingActivityInProgress").action("SetDesiredCapacity").times(1)).await?;
     expect_refused(action.apply().await, true)?;
     scale_to("web", 2).overtaken().apply().await.expect_err("the epoch was overtaken");
@@ -480,6 +483,7 @@ async fn group_is_done_at_a_share_of_healthy_targets() -> Result<()> {
     ensure!(matches!(action.verify_once().await, Verified::NotYet { .. }), "2 of 4 are less than 70%");
     set_health(&moto, &group, &ids, 3).await?;
     ensure!(action.verify().await?.contains("3 are in service and healthy"));
+    ensure!(matches!(scale_group(&moto, 4, false).verify_once().await, Verified::NotYet { .. }), "the default is 80%");
     Ok(())
 }
 
@@ -503,6 +507,9 @@ async fn service_is_done_at_a_share_of_healthy_targets() -> Result<()> {
     ensure!(matches!(action.verify_once().await, Verified::NotYet { .. }), "1 of 4 is less than half");
     set_health(&moto, &group, &ids, 2).await?;
     ensure!(action.verify().await?.contains("2 healthy targets"));
+    ensure!(matches!(scale_to(json!({})).verify_once().await, Verified::NotYet { .. }), "the default is 80%");
+    set_health(&moto, &group, &ids, 4).await?;
+    scale_to(json!({})).verify().await?;
     Ok(())
 }
 

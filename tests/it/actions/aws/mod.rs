@@ -12,3 +12,4 @@ mod route53;
 mod s3;
 mod secretsmanager;
 mod signing;
+mod sns;

@@ -9,11 +9,12 @@
 //! | shows a standby in the region | for the time that the probe names, from the first failure |
 //! | shows a reboot, a patch, a failover or a recovery | until that ends, and the application has reconnected |
 //!
-//! A reported wait never costs the RTO.
+//! A reported wait never costs the RTO. Nor does it cost the RPO, if the provider shows no repair after a minute.
 
 use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
+use crate::decide::deadline::time_within_rpo;
 use crate::decide::guards::guard::GuardContext;
 use crate::decide::placement::observe::fault::{has_given_up_switchover, outage_start};
 use crate::decide::policy::{effective_mode, time_to_decide};
@@ -28,6 +29,8 @@ use crate::model::{CauseKind, Condition, Health, Mode, MonoTime, Now};
 const RECONNECT_TIME: Duration = Duration::from_secs(60);
 /// The wait for a provider that has throttled every call since the daemon started. It may be at work.
 const UNREPORTED_GRACE: Duration = Duration::from_secs(180);
+/// The time that a provider gets to show its own failover, even if the predicted loss passes the RPO meanwhile.
+pub(crate) const MIN_GRACE: Duration = Duration::from_secs(60);
 /// Minimum time between two requests for a report.
 const REQUEST_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -56,10 +59,21 @@ pub(crate) fn local_failover_wait(cx: GuardContext<'_>, index: ScenarioIndex) ->
     let (probe, wait) = waits.into_iter().max_by_key(|(_, wait)| *wait)?;
     let latest = latest_end(inputs, now, direction, incident);
     let until = match wait {
+        Wait::Until(until) if shows_no_repair(probe, began) => {
+            let within_rpo = time_within_rpo(inputs, now, scenario, incident);
+            let limit = within_rpo.map_or(latest, |remaining| (now.mono + remaining).max(began + MIN_GRACE));
+            until.min(limit).min(latest)
+        }
         Wait::Until(until) => until.min(latest),
         _ => latest,
     };
     Some(LocalFailoverWait { layer: probe.settings.name.to_string(), until })
+}
+
+/// True if the provider answers, and has not begun to repair the database in this outage.
+fn shows_no_repair(probe: &Detector, outage_start: MonoTime) -> bool {
+    let report = probe.local_failover.as_deref();
+    report.is_some_and(|report| Some(report.at) == probe.attempted_at() && report.repairing_at < Some(outage_start))
 }
 
 /// The wait for one database, shortest first.
@@ -80,7 +94,7 @@ fn reported_wait(probe: &Detector, outage_start: MonoTime) -> Wait {
     }
     let has_failed = probe.last_bad == probe.attempted_at();
     // After an answer during the outage, one failed call does not show that the region is gone.
-    let is_gone = is_api_silent(probe) && (report.at < outage_start || probe.health() == Some(Health::Unknown));
+    let is_gone = probe.is_api_silent() && (report.at < outage_start || probe.health() == Some(Health::Unknown));
     if has_failed || is_gone {
         return Wait::Lost;
     }
@@ -88,17 +102,8 @@ fn reported_wait(probe: &Detector, outage_start: MonoTime) -> Wait {
     Wait::Until((outage_start + report.grace).max(reconnected.unwrap_or(MonoTime::ZERO)))
 }
 
-fn latest_cause(probe: &Detector) -> Option<CauseKind> {
-    Some(probe.latest.as_ref()?.cause.as_ref()?.kind)
-}
-
 fn is_throttled(probe: &Detector) -> bool {
-    latest_cause(probe) == Some(CauseKind::LocalThrottled)
-}
-
-/// True if the newest call got no answer. Throttling and missing rights say nothing about the region.
-fn is_api_silent(probe: &Detector) -> bool {
-    matches!(latest_cause(probe), Some(CauseKind::ControlPlane | CauseKind::LocalResolver))
+    probe.latest_cause() == Some(CauseKind::LocalThrottled)
 }
 
 /// Returns the last moment at which the failover still meets the RTO. Approvers get half of the time until then.

@@ -1,6 +1,7 @@
 //! Compares the processes, applications and database names of a service with the state that they should be in.
 
 use crate::decide::context::Inputs;
+use crate::decide::guards::lost_primary::fails_for_lost_primary;
 use crate::decide::placement::member::{Database, Repair, StrayPart, Traffic};
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::policy::effective_mode;
@@ -120,7 +121,8 @@ pub(super) fn has_standby_application_failed(inputs: Inputs<'_>, now: Now, direc
     }
     let application = parts.applications.get(&direction.pair.to);
     let probes = application.into_iter().filter(|own| own.as_standby == AsStandby::Passes).flat_map(|own| &own.probes);
-    probes.filter_map(|probe| monitor.down_since(monitor.index_of(probe)?, now.mono)).any(|since| {
+    let unexplained = probes.filter(|probe| !fails_for_lost_primary(inputs, now, direction.scenario, probe));
+    unexplained.filter_map(|probe| monitor.down_since(monitor.index_of(probe)?, now.mono)).any(|since| {
         observed
             .sources()
             .all(|source| !source.is_fenced() && source.last_up > Some(since + fall_budget(&source.settings)))

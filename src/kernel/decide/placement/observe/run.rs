@@ -189,7 +189,7 @@ impl<'a> Watch<'a> {
                     .get_or_init(|| direction.sharing(inputs.settings, inputs).any(has_routed))
                 || is_caused(Harm::ReturnedSideAlwaysFenced);
             if is_routed { MoveStage::Routed } else { MoveStage::Promoted }
-        } else if run.has_begun_move() || run.past_no_return() {
+        } else if run.has_begun_move() || (run.past_no_return() && !run.is_planned_switchover()) {
             MoveStage::Fenced
         } else {
             MoveStage::Preparing

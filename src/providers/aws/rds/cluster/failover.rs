@@ -7,6 +7,7 @@ use aws_sdk_rds::types::{DbCluster, Tag};
 use serde_json::Value;
 
 use crate::aws;
+use crate::aws::consistency::LATE_START;
 use crate::aws::rds::RdsFailoverCluster;
 use crate::aws::rds::api::{fetch_cluster, paced_client, verify_serving};
 use crate::aws::rds::status::{cluster_status, has_writer, is_serving};
@@ -137,6 +138,8 @@ impl TryAction for FailoverCluster {
         let evidence = format!("the writer of {} is {}", self.params.cluster, self.writer(&db_cluster));
         Ok(if self.has_failed_over(context, &db_cluster) {
             verify_serving(&db_cluster, evidence)
+        } else if cluster_status(&db_cluster) == "available" {
+            context.not_under_way(evidence, LATE_START)
         } else {
             Verified::NotYet { evidence: format!("{evidence}; the cluster is {}", cluster_status(&db_cluster)) }
         })

@@ -7,7 +7,9 @@ use aws_sdk_rds::types::{FailoverStatus, GlobalClusterMemberSynchronizationStatu
 use serde_json::Value;
 
 use super::membership::find_member;
+use super::secondary::{Secondary, fetch_member};
 use crate::aws;
+use crate::aws::consistency::STALE_READ;
 use crate::aws::rds::api::{fetch_cluster, fetch_global_cluster, paced_client, verify_serving};
 use crate::aws::rds::{RdsFailoverGlobalCluster, RdsSwitchoverGlobalCluster};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
@@ -15,6 +17,9 @@ use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::readiness::database::{Answer, DatabaseCheck, Question, ask};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ParameterError, ReadyContext, TryAction};
 use kernel::model::{Applied, Finding, Observed, Verified};
+
+/// The time that a check waits for the primary, whose region may be lost.
+const PRIMARY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Makes a secondary cluster of a global database its primary, by a failover, which loses unreplicated data, or by a
 /// switchover.
@@ -95,13 +100,21 @@ impl MoveGlobalCluster {
     ) -> Result<(), Failure> {
         let target = fetch_cluster(&self.clients, &self.region, &self.cluster, deadline).await?;
         let name = target.db_cluster_identifier().unwrap_or(&self.cluster);
-        let reason = match (target.engine_version(), global.version.as_deref()) {
+        // Minor versions are upgraded cluster by cluster, so the primary's own word is better than the global database's.
+        let primary = match context.run {
+            Some(_) => None,
+            None => {
+                fetch_member(&self.clients, &global.writer, deadline.min(Instant::now() + PRIMARY_TIMEOUT)).await.ok()
+            }
+        };
+        let version = primary.as_ref().and_then(|primary| primary.engine_version()).or(global.version.as_deref());
+        let reason = match (target.engine_version(), version) {
             _ if target.db_cluster_members().is_empty() => {
-                "has no DB instance: add one, for example with rds.scale_cluster".to_owned()
+                "is headless, it has no DB instance: add one, for example with rds.scale_cluster".to_owned()
             }
             // During a run, leave the decision to Aurora, because its data about a lost primary may be stale.
             _ if context.run.is_some() => return Ok(()),
-            (Some(target_version), Some(primary)) if minor_version(target_version) != minor_version(primary) => {
+            (Some(target_version), Some(primary)) if !are_compatible(target_version, primary) => {
                 format!(
                     "has the engine version {target_version}, and the primary {primary}: upgrade the older one, or use rds.promote_cluster"
                 )
@@ -145,15 +158,28 @@ impl MoveGlobalCluster {
         }
     }
 
+    /// Returns `None` if the cluster is the primary already.
+    fn secondary<'a>(&'a self, global: &'a GlobalState) -> Option<Secondary<'a>> {
+        (global.writer != global.target).then(|| Secondary {
+            clients: &self.clients,
+            arn: &global.target,
+            primary: &global.writer,
+        })
+    }
+
     fn operation_name(&self) -> &'static str {
         if self.allow_data_loss { "failover" } else { "switchover" }
     }
 }
 
-/// Strips the patch level from an engine version: `16.4.2` becomes `16.4`, and `8.0.mysql_aurora.3.05.2` becomes
-/// `8.0.mysql_aurora.3.05`.
-fn minor_version(version: &str) -> Vec<&str> {
-    version.split('.').take(if version.contains("mysql_aurora") { 5 } else { 2 }).collect()
+/// True if Aurora moves between these engine versions. Patch levels may differ for PostgreSQL, and never for MySQL.
+/// <https://docs.aws.amazon.com/AmazonRDS/latest/AuroraUserGuide/aurora-global-database-upgrade.html>
+fn are_compatible(version: &str, other: &str) -> bool {
+    if version.contains("mysql_aurora") {
+        version == other
+    } else {
+        version.split('.').take(2).eq(other.split('.').take(2))
+    }
 }
 
 /// The secondary cluster that a step promotes.
@@ -183,7 +209,20 @@ impl TryAction for MoveGlobalCluster {
         let mut findings = vec![Question::Promotable.mark(Finding::from_observed(&ready.subject, observed))];
         let mut check = Check { action: self, deadline: call_deadline(&ready.context, READ_TIMEOUT) };
         findings.extend(ask(&mut check, &ready.subject, &Question::ALL).await);
+        if let Ok(global) = self.fetch_global(check.deadline).await
+            && let Some(secondary) = self.secondary(&global)
+        {
+            findings.extend(secondary.compare(&ready.context).await);
+        }
         Ok(findings)
+    }
+
+    async fn try_measure(&self) -> ActionResult<()> {
+        let global = self.fetch_global(Instant::now() + READ_TIMEOUT).await?;
+        if let Some(secondary) = self.secondary(&global) {
+            secondary.record_capacity().await?;
+        }
+        Ok(())
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
@@ -212,9 +251,15 @@ impl TryAction for MoveGlobalCluster {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
 
         let state = self.fetch_global(deadline).await?;
-        if state.writer == state.target || state.transition.is_some() {
+        let (Some(secondary), None) = (self.secondary(&state), &state.transition) else {
             return Err(Failure::retryable(format!("{} was moved, or is being moved", self.global_cluster)).into());
-        }
+        };
+        // A small database is better than none, so the move goes on in any case.
+        let growth = match secondary.grow(context).await {
+            Ok(Some(units)) => format!(", which may now grow to {units} ACU"),
+            Ok(None) => String::new(),
+            Err(error) => format!(", whose capacity stays as it is: {}", error.into_failure()?),
+        };
         // A switchover must be requested in the old primary's region. A failover does not involve it.
         let writer_region = state.writer.split(':').nth(3).filter(|region| !self.allow_data_loss && !region.is_empty());
         let client = paced_client(&self.clients, writer_region.unwrap_or(&self.region), deadline).await?;
@@ -234,7 +279,9 @@ impl TryAction for MoveGlobalCluster {
             let permit = context.acquire_permit()?;
             aws::write(permit, "rds SwitchoverGlobalCluster", deadline, request.send()).await?;
         }
-        Ok(Applied::Accepted { evidence: format!("RDS accepted the {} to {}", self.operation_name(), self.cluster) })
+        Ok(Applied::Accepted {
+            evidence: format!("RDS accepted the {} to {}{growth}", self.operation_name(), self.cluster),
+        })
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
@@ -246,6 +293,10 @@ impl TryAction for MoveGlobalCluster {
         // primary may take long to return.
         Ok(if global.writer == global.target {
             verify_serving(&cluster, evidence)
+        } else if global.transition.is_none() && global.status == "available" {
+            // A move that Aurora cancels leaves both clusters as they were.
+            // <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_FailoverState.html>
+            context.not_under_way(format!("{evidence}, and Aurora is not moving it"), STALE_READ)
         } else {
             Verified::NotYet { evidence: format!("{evidence}; it is {}", global.status) }
         })

@@ -7,3 +7,4 @@ pub(super) mod promote;
 pub(super) mod rejoin;
 pub(super) mod restore;
 pub(super) mod scale;
+mod secondary;

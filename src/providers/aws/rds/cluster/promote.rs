@@ -7,6 +7,7 @@ use aws_sdk_rds::types::DbCluster;
 use serde_json::Value;
 
 use crate::aws;
+use crate::aws::consistency::LATE_START;
 use crate::aws::rds::RdsPromoteCluster;
 use crate::aws::rds::api::{fetch_cluster, paced_client, verify_serving};
 use crate::aws::rds::status::{Replication, cluster_status, has_writer, is_serving};
@@ -126,6 +127,9 @@ impl TryAction for PromoteCluster {
         Ok(match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await? {
             (db_cluster, None) if has_writer(&db_cluster) => {
                 verify_serving(&db_cluster, self.describe(&db_cluster, None))
+            }
+            (db_cluster, Some(upstream)) if cluster_status(&db_cluster) == "available" => {
+                context.not_under_way(self.describe(&db_cluster, Some(&upstream)), LATE_START)
             }
             (db_cluster, upstream) => Verified::NotYet { evidence: self.describe(&db_cluster, upstream.as_deref()) },
         })

@@ -10,6 +10,7 @@ use aws_sdk_rds::types::{DbCluster, DbInstance, ServerlessV2ScalingConfiguration
 use serde_json::Value;
 
 use crate::aws;
+use crate::aws::consistency::LATE_START;
 use crate::aws::rds::RdsRestoreCluster;
 use crate::aws::rds::api::{fetch_cluster, find_instance, paced_client, verify_serving};
 use crate::aws::rds::backups::{
@@ -321,7 +322,9 @@ impl TryAction for RestoreCluster {
                 verify_serving(&db_cluster, describe(&db_cluster, &writer))
             }
             Ok((Some(db_cluster), Some(writer))) => Verified::NotYet { evidence: describe(&db_cluster, &writer) },
-            Ok(_) => Verified::NotYet { evidence: format!("{} is not listed yet", self.params.writer_identifier()) },
+            Ok(_) => {
+                context.not_under_way(format!("{} is not listed yet", self.params.writer_identifier()), LATE_START)
+            }
             Err(failure) if failure.kind == FailureKind::Refused => Verified::Failed { reason: failure.reason },
             Err(failure) => return Err(failure.into()),
         })

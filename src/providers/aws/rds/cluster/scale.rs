@@ -7,6 +7,7 @@ use aws_sdk_rds::types::{DbCluster, ServerlessV2ScalingConfiguration};
 use serde_json::Value;
 
 use crate::aws;
+use crate::aws::consistency::LATE_START;
 use crate::aws::rds::RdsScaleCluster;
 use crate::aws::rds::api::{fetch_cluster, find_instance, paced_client};
 use crate::aws::rds::status::{cluster_status, instance_status, is_serving, is_unrecoverable, parent_cluster};
@@ -178,6 +179,7 @@ impl TryAction for ScaleCluster {
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         Ok(match self.diff(context, call_deadline(context, READ_TIMEOUT)).await {
             Ok(Difference { changes, is_busy: false, evidence, .. }) if changes.is_empty() => Verified::yes(evidence),
+            Ok(Difference { is_busy: false, evidence, .. }) => context.not_under_way(evidence, LATE_START),
             Ok(Difference { evidence, .. }) => Verified::NotYet { evidence },
             Err(failure) if failure.kind == FailureKind::Refused => Verified::Failed { reason: failure.reason },
             Err(failure) => return Err(failure.into()),

@@ -7,6 +7,7 @@ use aws_sdk_rds::types::DbInstance;
 use serde_json::Value;
 
 use crate::aws;
+use crate::aws::consistency::LATE_START;
 use crate::aws::rds::RdsCreateReadReplica;
 use crate::aws::rds::api::{find_instance, instance_outputs, paced_client};
 use crate::aws::rds::status::{Replication, instance_status, is_same_instance, is_serving, is_unrecoverable};
@@ -133,7 +134,7 @@ impl TryAction for CreateReadReplica {
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         let name = &self.params.instance;
         let Some(db_instance) = self.find(context).await? else {
-            return Ok(Verified::NotYet { evidence: format!("{name} is not listed yet") });
+            return Ok(context.not_under_way(format!("{name} is not listed yet"), LATE_START));
         };
         if let Some(reason) = self.permanent_error(&db_instance) {
             return Ok(Verified::Failed { reason });

@@ -8,6 +8,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
 use crate::aws;
+use crate::aws::consistency::LATE_START;
 use crate::aws::rds::RdsFailover;
 use crate::aws::rds::api::{fetch_instance, instance_outputs, paced_client};
 use crate::aws::rds::status::{instance_status, is_serving, is_unrecoverable, parent_cluster};
@@ -232,14 +233,11 @@ impl TryAction for Failover {
             },
             Stage::Abandoned(reason) => Verified::Failed { reason },
             Stage::InProgress(evidence) => Verified::NotYet { evidence },
-            Stage::NotStarted => Verified::NotYet {
-                evidence: format!(
-                    "{} is {} in {} still",
-                    self.params.instance,
-                    instance_status(&db_instance),
-                    zone(&db_instance)
-                ),
-            },
+            Stage::NotStarted => {
+                let (name, status) = (&self.params.instance, instance_status(&db_instance));
+                // Without the events, only the new zone shows the failover, and that shows minutes late.
+                context.not_under_way(format!("{name} is {status} in {} still", zone(&db_instance)), LATE_START * 2)
+            }
         })
     }
 

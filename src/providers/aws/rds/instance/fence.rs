@@ -10,6 +10,7 @@ use serde_json::Value;
 use crate::aws;
 use crate::aws::client::read_request::ReadRequest;
 use crate::aws::client::signed::{Request, items};
+use crate::aws::consistency::STALE_READ;
 use crate::aws::rds::RdsFence;
 use crate::aws::rds::api::{fetch_instance, paced_client};
 use crate::aws::rds::placement::attached_groups;
@@ -384,6 +385,7 @@ impl TryAction for Fence {
         let evidence = self.evidence(&db_instance, group.as_deref());
         Ok(match stage(&db_instance, group.as_deref()) {
             Stage::Fenced => Verified::yes(evidence),
+            Stage::Open | Stage::Isolated => context.not_under_way(evidence, STALE_READ),
             _ => Verified::NotYet { evidence },
         })
     }

@@ -5,7 +5,7 @@ use aws_sdk_rds::operation::create_db_instance_read_replica::builders::CreateDBI
 use aws_sdk_rds::operation::modify_db_instance::builders::ModifyDBInstanceFluentBuilder;
 use aws_sdk_rds::types::{CloudwatchLogsExportConfiguration, DbInstance, Tag};
 
-use super::differences::{autoscaling_limit, custom_option_group, role_features};
+use crate::aws::rds::differences::{autoscaling_limit, custom_option_group, role_features};
 use crate::aws::rds::placement::if_same_family;
 use crate::aws::rds::tags::{COPIED_TAG, new_tag, sanitize_tag, tag_value};
 

@@ -1,7 +1,6 @@
 //! Actions on single DB instances.
 
 pub(super) mod create_replica;
-mod differences;
 pub mod failover;
 pub(super) mod fence;
 mod inherit;

@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use aws_sdk_rds::types::DbInstance;
 
-use super::differences::{Difference, Impact, MANAGED_PASSWORD, differences, iam_login_id};
 use crate::aws::rds::api::fetch_instance;
 use crate::aws::rds::dependents::{ProxyTarget, fetch_proxy_targets, proxies_of};
+use crate::aws::rds::differences::{differences, iam_login_id};
 use crate::aws::rds::settings::rejoin::{RETIRED, derived_name};
 use crate::aws::rds::tags::backup_retention;
 use crate::sdk::action::last_known;
@@ -77,8 +77,10 @@ impl<'a> Primary<'a> {
             Ok(primary) => primary,
             Err(failure) => return vec![self.not_compared("settings", &failure)],
         };
-        let mut findings: Vec<_> =
-            differences(self.replica, &primary).into_iter().map(|difference| self.finding(difference)).collect();
+        let mut findings: Vec<_> = differences(self.replica, &primary)
+            .into_iter()
+            .map(|difference| difference.into_finding(self.replica_name()))
+            .collect();
         if let Some(days) = backup_retention(&primary).filter(|days| Some(*days) > backup_retention(self.replica)) {
             let finding = Finding::ready(self.subject("backup retention"), Aspect::Matches);
             findings.push(finding.with_measurement("set by the promotion", format!("{days} days, as on the primary")));
@@ -127,26 +129,5 @@ impl<'a> Primary<'a> {
     fn not_compared(&self, what: &str, failure: &Failure) -> Finding {
         Finding::ready(self.subject(what), Aspect::Matches)
             .with_measurement("not compared with the primary", &failure.reason)
-    }
-
-    fn finding(&self, Difference { setting, actual, expected, impact }: Difference) -> Finding {
-        let subject = self.subject(setting);
-        let aspect = match impact {
-            Impact::Capacity => Aspect::Capacity,
-            Impact::Function => Aspect::Matches,
-            Impact::Operations => {
-                let finding = Finding::ready(subject, Aspect::Matches);
-                return finding.with_measurement("primary", expected).with_measurement("replica", actual);
-            }
-        };
-        let name = format!("{}:{}", self.replica_name(), setting.to_ascii_lowercase().replace(' ', "-"));
-        let problem = if setting == MANAGED_PASSWORD {
-            "the secret stays with the primary and goes on rotating, so after a move it stops matching the database \
-             that serves: give the clients a login of their own"
-                .to_owned()
-        } else {
-            format!("{actual} on the replica, and {expected} on the primary: modify the replica")
-        };
-        acceptable_finding(subject, aspect, &name, problem)
     }
 }

@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::fence::{Fence, is_fenced};
 use super::primary::Primary;
 use crate::aws;
+use crate::aws::consistency::LATE_START;
 use crate::aws::rds::api::{fetch_instance, find_instance, paced_client};
 use crate::aws::rds::status::{
     Replication, instance_status, is_same_instance, is_serving, is_unrecoverable, parent_cluster, replication_source,
@@ -266,6 +267,9 @@ impl TryAction for PromoteReadReplica {
         Ok(match replication_source(&db_instance) {
             _ if is_unrecoverable(status) => Verified::Failed { reason: format!("{name} is {status}") },
             None if is_serving(status) => Verified::yes(format!("{name} is {status} and is not a replica")),
+            Some(source) if status == "available" => {
+                context.not_under_way(format!("{name} is {status} and is a replica of {source}"), LATE_START)
+            }
             source => Verified::NotYet {
                 evidence: format!("{name} is {status} and is a replica of {}", source.unwrap_or("no instance")),
             },

@@ -8,6 +8,7 @@ use aws_sdk_rds::types::{DbInstance, DbInstanceAutomatedBackup, DbSnapshot};
 use serde_json::Value;
 
 use crate::aws;
+use crate::aws::consistency::LATE_START;
 use crate::aws::rds::api::{fetch_instance, find_instance, instance_outputs, paced_client};
 use crate::aws::rds::backups::{
     MAX_SNAPSHOT_PAGES, instance_data_time, parse_restore_time, snapshot_types, to_timestamp,
@@ -395,7 +396,7 @@ impl TryAction for Restore {
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         let name = self.name();
         let Some(db_instance) = self.find_target(call_deadline(context, READ_TIMEOUT)).await? else {
-            return Ok(Verified::NotYet { evidence: format!("{name} is not listed yet") });
+            return Ok(context.not_under_way(format!("{name} is not listed yet"), LATE_START));
         };
         let evidence = format!("{name} is {}", instance_status(&db_instance));
         if is_unrecoverable(instance_status(&db_instance)) {

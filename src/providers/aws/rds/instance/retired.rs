@@ -5,12 +5,12 @@ use std::time::Instant;
 
 use aws_sdk_rds::types::DbInstance;
 
-use super::differences::{differences, iam_login_id};
 use super::fence::is_fenced;
 use super::inherit::Role;
 use crate::aws::rds::RdsRejoin;
 use crate::aws::rds::api::find_instance;
 use crate::aws::rds::dependents::{fetch_consumers, fetch_proxy_targets, proxies_of, replicas_of};
+use crate::aws::rds::differences::{differences, iam_login_id};
 use crate::aws::rds::settings::rejoin::{RETIRED, derived_name};
 use crate::aws::rds::status::{instance_status, replication_source};
 use crate::aws::rds::tags::{SAVED_TAG, tag_value, tagged_epoch};

@@ -8,6 +8,7 @@ use aws_sdk_rds::types::DbSnapshot;
 use serde_json::Value;
 
 use crate::aws;
+use crate::aws::consistency::LATE_START;
 use crate::aws::rds::RdsSnapshot;
 use crate::aws::rds::api::{fetch_instance, paced_client};
 use crate::aws::rds::backups::{MAX_SNAPSHOT_PAGES, instance_data_time};
@@ -139,6 +140,7 @@ impl TryAction for Snapshot {
                 Verified::Yes { evidence: format!("{name} is available; {}", backups.describe()), outputs }
             }
             "failed" => Verified::Failed { reason: format!("the snapshot {name} has failed") },
+            _ if status.is_none() => context.not_under_way(format!("{name} is not listed"), LATE_START),
             status => Verified::NotYet { evidence: format!("{name} is {status}") },
         })
     }

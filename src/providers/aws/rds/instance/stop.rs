@@ -8,6 +8,7 @@ use aws_sdk_rds::types::DbInstance;
 use serde_json::Value;
 
 use crate::aws;
+use crate::aws::consistency::STALE_READ;
 use crate::aws::rds::RdsStop;
 use crate::aws::rds::api::{fetch_instance, paced_client};
 use crate::aws::rds::status::{instance_status, is_unrecoverable, parent_cluster, replication_source};
@@ -116,6 +117,7 @@ impl TryAction for Stop {
         Ok(match instance_status(&db_instance) {
             status if is_unrecoverable(status) => Verified::Failed { reason: evidence },
             "stopped" => Verified::yes(evidence),
+            "available" => context.not_under_way(evidence, STALE_READ),
             _ => Verified::NotYet { evidence },
         })
     }

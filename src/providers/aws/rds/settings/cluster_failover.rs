@@ -113,7 +113,7 @@ impl Parameters for RdsFailoverCluster {
 ///
 /// Data that was not replicated yet is lost. The action is therefore refused without `allow_data_loss = true`. If the
 /// old primary is healthy, use `rds.switchover_global_cluster`, which loses nothing. For both, the cluster needs a DB
-/// instance and the major and minor engine version of the primary.
+/// instance and the engine version of the primary. The maximum of a Serverless cluster is raised to the primary's size.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_FailoverGlobalCluster.html>
 ///
 /// Not guaranteed: that the old primary stops accepting writes at once. Aurora only tries to block them.
@@ -149,6 +149,10 @@ impl RequiredPermissions for RdsFailoverGlobalCluster {
         Requirement::aws(&["rds:DescribeGlobalClusters"], |params| params.arns()[..1].to_vec()),
         Requirement::aws(&["rds:DescribeDBClusters"], |params| params.arns()[1..].to_vec()),
         Requirement::aws(&["rds:FailoverGlobalCluster"], Self::arns),
+        Requirement::aws(&["rds:DescribeDBInstances"], |params: &Self| vec![instance_arn(&params.region, UNRESOLVED)])
+            .optional("to compare it with the primary"),
+        Requirement::aws(&["rds:ModifyDBCluster"], |params: &Self| params.arns()[1..].to_vec())
+            .optional("to let a Serverless cluster grow"),
         Requirement::aws(&["rds:DescribeDBClusterParameters"], |params: &Self| {
             vec![Arn::new("rds", &params.region, "cluster-pg:", UNRESOLVED)]
         })
@@ -157,6 +161,7 @@ impl RequiredPermissions for RdsFailoverGlobalCluster {
 }
 
 impl Parameters for RdsFailoverGlobalCluster {
+    metadata!(measures = true);
     metadata!(effect = EffectKind::Promote, outputs = Self::OUTPUTS);
 
     fn service(&self) -> Option<String> {
@@ -231,6 +236,10 @@ impl RequiredPermissions for RdsSwitchoverGlobalCluster {
         Requirement::aws(&["rds:DescribeGlobalClusters"], |params| params.arns()[..1].to_vec()),
         Requirement::aws(&["rds:DescribeDBClusters"], |params| params.arns()[1..].to_vec()),
         Requirement::aws(&["rds:SwitchoverGlobalCluster"], Self::arns),
+        Requirement::aws(&["rds:DescribeDBInstances"], |params: &Self| vec![instance_arn(&params.region, UNRESOLVED)])
+            .optional("to compare it with the primary"),
+        Requirement::aws(&["rds:ModifyDBCluster"], |params: &Self| params.arns()[1..].to_vec())
+            .optional("to let a Serverless cluster grow"),
     ];
 }
 

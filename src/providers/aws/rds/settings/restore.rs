@@ -18,7 +18,7 @@ use crate::sdk::config::validators::{validate_aws_region, validate_nonzero};
 use crate::sdk::config::values::arn::Arn;
 use crate::sdk::retention::TAKEN;
 use crate::{Output, Parameters};
-use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
+use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED, parse_time};
 
 /// How the restored instance is set up. If the source instance does not exist in this region, its settings cannot be
 /// inherited, and RDS uses its defaults.
@@ -273,7 +273,7 @@ impl Parameters for RdsRestorePointInTime {
         if let Some(source) = &self.source {
             validate_identifier(report, &at.key("source"), source);
         }
-        if self.restore_time != "latest" && self.restore_time.parse::<jiff::Timestamp>().is_err() {
+        if self.restore_time != "latest" && parse_time(&self.restore_time).is_err() {
             report.error(
                 "bad_restore_time",
                 &at.key("restore_time"),

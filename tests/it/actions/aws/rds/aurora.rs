@@ -472,3 +472,66 @@ async fn only_secondary_with_a_managed_rpo_is_not_ready() -> Result<()> {
     assert!(action.not_ready_reasons().await.contains("reset rds.global_db_rpo"));
     Ok(())
 }
+
+#[tokio::test]
+async fn cancelled_switchover_ends_and_leaves_the_way_open_for_a_failover() -> Result<()> {
+    let (moto, _) = setup_global().await?;
+    add_instance(&moto, "shop-east", "shop-east-1").await?;
+    moto.create_inbox(WEST, "pager").await?;
+    let faster = "database.aurora.interval = \"700ms\"";
+    let (shop, _) = open_aws_page(&moto, "aurora.md", &[("shop-global", "world")], faster).await?;
+    let _daemon = shop.start().await?;
+    moto.control("/_rds_cancel_switchover", &json!({ "id": "world" })).await?;
+    let switchover = ["switchover", "shop", "--to", WEST, "--yes"];
+    eventually(SOON, "the switchover to be accepted", async || shop.run_ok(&switchover).await).await?;
+    eventually(Duration::from_secs(90), "the switchover to end", async || {
+        ensure!(shop.notices().iter().any(|notice| notice.contains("Aurora is not moving it")));
+        Ok(())
+    })
+    .await?;
+    assert_eq!(moto.calls_of("SwitchoverGlobalCluster").await?.len(), 1);
+    moto.set_cluster_status(EAST, "shop-east", "inaccessible-encryption-credentials").await?;
+    shop.break_api();
+    wait_for_plan(&shop, "shop-failover").await
+}
+
+#[tokio::test]
+async fn serverless_secondary_grows_with_the_move() -> Result<()> {
+    let (moto, clients) = setup_headless_global().await?;
+    add_instance(&moto, "shop-east", "shop-east-1").await?;
+    let cluster = ("DBClusterIdentifier", "shop-west");
+    let range = [
+        cluster,
+        ("ServerlessV2ScalingConfiguration.MinCapacity", "0.5"),
+        ("ServerlessV2ScalingConfiguration.MaxCapacity", "2"),
+    ];
+    moto.query("rds", WEST, "ModifyDBCluster", &range).await?;
+    let instance = [
+        cluster,
+        ("DBInstanceIdentifier", "small"),
+        ("DBInstanceClass", "db.serverless"),
+        ("Engine", "aurora-postgresql"),
+    ];
+    moto.query("rds", WEST, "CreateDBInstance", &instance).await?;
+    global_action(&clients, "rds.switchover_global_cluster", json!({})).run().await?;
+    let described = moto.query("rds", WEST, "DescribeDBClusters", &[cluster]).await?;
+    ensure!(described.contains("<MaxCapacity>8") && described.contains("<MinCapacity>0.5"), "{described}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn mysql_with_another_patch_level_is_not_ready() -> Result<()> {
+    let (moto, clients) = setup_global().await?;
+    let action = global_action(&clients, "rds.failover_global_cluster", json!({ "allow_data_loss": true }));
+    for (minor, is_ready) in [("16.6", true), ("8.0.mysql_aurora.3.08", false)] {
+        for (region, id, patch) in [(EAST, "shop-east", 1), (WEST, "shop-west", 2)] {
+            moto.control(
+                "/_rds_cluster_version",
+                &json!({ "region": region, "id": id, "version": format!("{minor}.{patch}") }),
+            )
+            .await?;
+        }
+        assert_eq!(action.not_ready_reasons().await.is_empty(), is_ready, "{minor}");
+    }
+    Ok(())
+}

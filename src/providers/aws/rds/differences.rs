@@ -3,6 +3,8 @@
 use aws_sdk_rds::types::DbInstance;
 
 use crate::aws::rds::placement::Placement;
+use crate::sdk::readiness::acceptable_finding;
+use kernel::model::{Aspect, Finding};
 
 /// A setting in which an instance is behind the one that it replaces.
 #[derive(Debug, PartialEq, Eq)]
@@ -14,6 +16,31 @@ pub(super) struct Difference {
     /// The value of the instance that it replaces.
     pub expected: String,
     pub impact: Impact,
+}
+
+impl Difference {
+    /// Returns the finding of readiness. `replica` is the name of the instance or of its cluster.
+    pub(super) fn into_finding(self, replica: &str) -> Finding {
+        let Self { setting, actual, expected, impact } = self;
+        let subject = format!("{setting} of {replica}");
+        let aspect = match impact {
+            Impact::Capacity => Aspect::Capacity,
+            Impact::Function => Aspect::Matches,
+            Impact::Operations => {
+                let finding = Finding::ready(subject, Aspect::Matches);
+                return finding.with_measurement("primary", expected).with_measurement("replica", actual);
+            }
+        };
+        let name = format!("{replica}:{}", setting.to_ascii_lowercase().replace(' ', "-"));
+        let problem = if setting == MANAGED_PASSWORD {
+            "the secret stays with the primary and goes on rotating, so after a move it stops matching the database \
+             that serves: give the clients a login of their own"
+                .to_owned()
+        } else {
+            format!("{actual} on the replica, and {expected} on the primary: modify the replica")
+        };
+        acceptable_finding(subject, aspect, &name, problem)
+    }
 }
 
 /// The consequence of a difference for the clients.
@@ -88,6 +115,13 @@ impl ClassSize {
         };
         Some(Self { processors, memory: processors.checked_mul(memory_per_processor)? })
     }
+}
+
+/// Returns the Aurora capacity units that have the memory of a class. One has about 2 GiB.
+/// <https://docs.aws.amazon.com/AmazonRDS/latest/AuroraUserGuide/aurora-serverless-v2.how-it-works.html>
+pub(super) fn capacity_units(class: &str) -> Option<f64> {
+    // `db.r6g.large` has 16 GiB, which `ClassSize` counts as 64.
+    Some(f64::from(ClassSize::parse(class)?.memory) / 8.0)
 }
 
 /// Returns `None` if the class is the same, or larger in some respect and smaller in none.

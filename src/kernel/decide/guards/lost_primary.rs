@@ -1,0 +1,39 @@
+//! A standby's application may fail only because the primary database is lost. It is then judged by its health before
+//! that loss (S18). The plan still waits for its health before it moves traffic.
+
+use crate::decide::context::Inputs;
+use crate::detect::detector::Detector;
+use crate::model::{Health, MonoTime, Now, ProbeName, ScenarioSettings};
+use crate::plan::application::standby_needs_writer;
+use crate::plan::fall_budget;
+
+/// True if the standby's application, which `probe` checks, was healthy until a primary database was lost, and still
+/// answers or is known to need that database.
+pub(crate) fn fails_for_lost_primary(
+    inputs: Inputs<'_>,
+    now: Now,
+    scenario: &ScenarioSettings,
+    probe: &ProbeName,
+) -> bool {
+    let Some(application) = inputs.monitor.detector(probe) else { return false };
+    let (Some(healthy_at), Some(_)) = (application.last_up, application.failing_since()) else { return false };
+    let has_failed_with = |primary: &Detector| {
+        let uncertainty = application.settings.interval.get() + fall_budget(&primary.settings);
+        lost_after(inputs, now, scenario, primary).is_some_and(|at| at <= healthy_at + uncertainty)
+    };
+    let mut primaries = scenario.replication.iter().filter_map(|pair| inputs.monitor.detector(pair.primary.as_ref()?));
+    primaries.any(has_failed_with)
+        && (application.fails_with_answer() || standby_needs_writer(inputs.settings, scenario))
+}
+
+/// Returns the last time at which a primary that is now lost is known to have worked.
+fn lost_after(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, primary: &Detector) -> Option<MonoTime> {
+    let outage_start = || inputs.monitor.outage_start(&scenario.when, now.mono);
+    match primary.health()? {
+        Health::Down if primary.local_failover.is_none() => primary.last_up,
+        // A provider's API calls a database available for some time after its clients have lost it.
+        Health::Down => primary.last_up.min(outage_start()),
+        Health::Unknown if primary.is_api_silent() => primary.last_up.min(outage_start()),
+        Health::Unknown | Health::Up => None,
+    }
+}
