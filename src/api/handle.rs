@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::diff::Change;
-use kernel::OperatorCommand;
 use kernel::model::access::Role;
 use kernel::model::response::saved_copy::SavedCopy;
 use kernel::model::token::Token;
@@ -19,7 +18,7 @@ use kernel::report::scorecard::Scorecard;
 use kernel::report::view::{
     ChoiceView, EventView, IncidentView, NoticeView, Page, ReadinessRequested, ReadinessView, RunView, StatusView,
 };
-use kernel::{Answer, Command, Refusal};
+use kernel::{Answer, Command, OperatorCommand, Refusal};
 
 /// The result of a reload that was accepted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -62,6 +61,11 @@ pub trait Handle: Send + Sync + 'static {
     /// Returns the choices of each service that needs a decision, the cheapest of a service first.
     #[doc(hidden)]
     async fn choices(&self) -> Vec<ChoiceView> {
+        Vec::new()
+    }
+    /// Returns the commands that wait for another approver.
+    #[doc(hidden)]
+    async fn open_orders(&self) -> Vec<kernel::OpenOrder> {
         Vec::new()
     }
     /// Returns the copies that reprotects have saved, or `None` during shutdown.

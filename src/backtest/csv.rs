@@ -1,28 +1,42 @@
-//! A CSV reader (RFC 4180, one record per line) whose errors name the file, line and column.
+//! Reads CSV files as spreadsheets save them, by their headings. Errors name the file, line and column.
 
-use std::io::BufRead;
+use std::io::{self, BufRead, Chain, Read, Take};
 
 use super::{BacktestError, parse_timestamp};
 use providers::sdk::config::diagnostics::suggest;
 
-/// Maximum length of a line.
+/// Maximum length of a row.
 const MAX_LINE_BYTES: usize = 64 * 1024;
 
-/// A field and its starting column, in characters from 1.
+/// A field and its starting column, in characters from 1. Quotes are not counted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Field {
     pub(super) text: String,
     pub(super) column: usize,
 }
 
-/// A line-by-line CSV reader.
+/// The input, with a final line break. It ends early rather than let one row fill the memory.
+struct Source<R> {
+    bytes: Take<Chain<R, &'static [u8]>>,
+    is_at_end: bool,
+}
+
+impl<R: Read> Read for Source<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.bytes.read(buffer)?;
+        self.is_at_end = count == 0;
+        Ok(count)
+    }
+}
+
 pub(super) struct Reader<R> {
-    source: R,
+    records: csv::Reader<Source<R>>,
+    record: csv::ByteRecord,
     name: String,
+    /// The line on which the last row began.
     line: usize,
-    buffer: Vec<u8>,
     /// The field separator. Spreadsheets in many locales use `;`.
-    separator: char,
+    separator: u8,
     /// The field index of each expected column.
     field_indices: Vec<Option<usize>>,
     width: usize,
@@ -40,35 +54,34 @@ pub(super) struct Row<'a> {
 
 impl<R: BufRead> Reader<R> {
     /// Reads the header row. The `required` columns must be present and the `optional` ones may be, in any order.
-    pub(super) fn new(source: R, name: &str, required: &[&str], optional: &[&str]) -> Result<Self, BacktestError> {
+    /// Other columns are ignored.
+    pub(super) fn new(mut source: R, name: &str, required: &[&str], optional: &[&str]) -> Result<Self, BacktestError> {
+        let start = source.fill_buf().map_err(|error| unreadable(name, &error))?;
+        let separator =
+            find_separator(start).map_err(|message| BacktestError::Given(format!("{name}:1:1: {message}")))?;
+        // With this terminator the count of lines is exact. A carriage return is trimmed from the last field.
+        let records = csv::ReaderBuilder::new()
+            .delimiter(separator)
+            .terminator(csv::Terminator::Any(b'\n'))
+            .has_headers(false)
+            .flexible(true)
+            .from_reader(Source { bytes: source.chain(&b"\n"[..]).take(0), is_at_end: false });
         let mut reader = Self {
-            source,
+            records,
+            record: csv::ByteRecord::new(),
             name: name.to_owned(),
             line: 0,
-            buffer: Vec::new(),
-            separator: ',',
+            separator,
             field_indices: Vec::new(),
             width: 0,
         };
         let mut fields = Vec::new();
-        let empty_error = || {
-            BacktestError::Given(format!("{name}: the file is empty; its first line must be {}", required.join(",")))
-        };
-        if !reader.read_line(&mut fields)? {
-            return Err(empty_error());
-        }
         // Spreadsheets may declare the separator in a first line such as `sep=;`.
-        if let Some(separator) = std::str::from_utf8(&reader.buffer).ok().and_then(parse_separator_line) {
-            reader.separator = separator;
-            if !reader.read_line(&mut fields)? {
-                return Err(empty_error());
-            }
-        } else if let ([only], Some(separator)) =
-            (&fields[..], fields[0].text.chars().find(|c| matches!(c, ';' | '\t')))
-        {
-            let line = only.text.clone();
-            reader.separator = separator;
-            split_line(&line, separator, &mut fields).map_err(|(column, message)| reader.error_at(column, message))?;
+        if !reader.read_row(&mut fields)? || (fields[0].text.starts_with("sep=") && !reader.read_row(&mut fields)?) {
+            return Err(BacktestError::Given(format!(
+                "{name}: the file is empty; its first line must be {}",
+                required.join(",")
+            )));
         }
         let columns: Vec<&str> = required.iter().chain(optional).copied().collect();
         if !fields.iter().any(|field| columns.iter().any(|name| field.text.trim().eq_ignore_ascii_case(name))) {
@@ -83,7 +96,11 @@ impl<R: BufRead> Reader<R> {
                 continue;
             }
             let Some(column_index) = columns.iter().position(|columns| *columns == heading) else {
-                let fix = suggest::fix(&heading, "column", columns.iter().copied());
+                let is_absent = |name: &&str| fields.iter().all(|other| !other.text.trim().eq_ignore_ascii_case(name));
+                let Some(meant) = suggest::nearest(&heading, required.iter().copied().filter(is_absent)) else {
+                    continue;
+                };
+                let fix = format!("did you mean `{meant}`?");
                 return Err(
                     reader.error_at(field.column, &format!("there is no column `{}`: {fix}", field.text.trim()))
                 );
@@ -103,14 +120,14 @@ impl<R: BufRead> Reader<R> {
 
     /// Returns the next non-empty row, using `fields` as its buffer.
     pub(super) fn next_row<'a>(&'a mut self, fields: &'a mut Vec<Field>) -> Result<Option<Row<'a>>, BacktestError> {
-        if !self.read_line(fields)? {
+        if !self.read_row(fields)? {
             return Ok(None);
         }
         if fields.len() != self.width {
             let (actual, expected) = (fields.len(), self.width);
             return Err(self.error_at(1, &format!("there are {actual} fields, and the first line has {expected}")));
         }
-        let is_spreadsheet_export = self.separator != ',';
+        let is_spreadsheet_export = self.separator != b',';
         Ok(Some(Row {
             name: &self.name,
             line: self.line,
@@ -120,40 +137,40 @@ impl<R: BufRead> Reader<R> {
         }))
     }
 
-    /// Splits the next non-empty line into `fields`. Returns false at the end of the input.
-    fn read_line(&mut self, fields: &mut Vec<Field>) -> Result<bool, BacktestError> {
+    /// Reads the next row that is not empty into `fields`. Returns false at the end of the input.
+    fn read_row(&mut self, fields: &mut Vec<Field>) -> Result<bool, BacktestError> {
         loop {
-            self.buffer.clear();
-            self.line += 1;
-            let limit = u64::try_from(MAX_LINE_BYTES).unwrap_or(u64::MAX) + 1;
-            let mut limited = std::io::Read::take(&mut self.source, limit);
-            let read = limited.read_until(b'\n', &mut self.buffer);
-            let read =
-                read.map_err(|error| BacktestError::Given(format!("{}: this cannot be read: {error}", self.name)))?;
-            if read == 0 {
-                return Ok(false);
-            }
-            if self.line == 1 && matches!(self.buffer[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [_, 0, ..]) {
-                return Err(self.error_at(1, "this file is UTF-16: save it as \"CSV UTF-8\""));
-            }
-            if self.line == 1 && self.buffer.trim_ascii_end().contains(&b'\r') {
-                return Err(
-                    self.error_at(1, "its lines end with CR alone (\"CSV Macintosh\"): save it as \"CSV UTF-8\"")
-                );
-            }
-            if read > MAX_LINE_BYTES {
+            self.records.get_mut().bytes.set_limit(2 * MAX_LINE_BYTES as u64);
+            let has_row =
+                self.records.read_byte_record(&mut self.record).map_err(|error| unreadable(&self.name, &error))?;
+            let (source, bytes) = (self.records.get_ref(), self.record.as_slice());
+            let line_breaks = bytes.iter().filter(|byte| **byte == b'\n').count() + usize::from(!source.is_at_end);
+            self.line = (self.records.position().line() as usize).saturating_sub(line_breaks);
+            if source.bytes.limit() == 0 || bytes.len() > MAX_LINE_BYTES {
                 return Err(self.error_at(1, &format!("this line is longer than {MAX_LINE_BYTES} bytes")));
             }
-            let text = std::str::from_utf8(&self.buffer).map_err(|_| self.error_at(1, "this line is not UTF-8"))?;
-            let text = if self.line == 1 { text.trim_start_matches('\u{feff}') } else { text };
-            let text = text.trim_end_matches(['\n', '\r']);
-            // Spreadsheets write an empty row as separators only.
-            if text.chars().all(|c| c.is_whitespace() || matches!(c, ',' | ';')) {
-                continue;
+            if !has_row {
+                return Ok(false);
             }
-            split_line(text, self.separator, fields).map_err(|(column, message)| self.error_at(column, message))?;
-            return Ok(true);
+            if source.is_at_end {
+                return Err(self.error_at(1, "a quote on this line is never closed"));
+            }
+            // Spreadsheets write an empty row as separators only.
+            if !bytes.trim_ascii().is_empty() {
+                break;
+            }
         }
+        fields.resize_with(self.record.len(), Field::default);
+        let mut column = 1;
+        for (field, bytes) in fields.iter_mut().zip(&self.record) {
+            let text = std::str::from_utf8(bytes).map_err(|_| self.error_at(1, "this line is not UTF-8"))?;
+            // A quote after a blank is no part of CSV, but people type it.
+            let unquoted = text.strip_prefix(" \"").and_then(|rest| rest.trim_end().strip_suffix('"'));
+            unquoted.unwrap_or(text).clone_into(&mut field.text);
+            field.column = column;
+            column += text.chars().count() + 1;
+        }
+        Ok(true)
     }
 
     fn error_at(&self, column: usize, message: &str) -> BacktestError {
@@ -195,80 +212,42 @@ impl Row<'_> {
     }
 }
 
-/// Parses a separator declaration such as `sep=;`.
-fn parse_separator_line(line: &str) -> Option<char> {
-    let declared =
-        line.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).trim_matches('"').strip_prefix("sep=")?;
-    declared.chars().next().filter(|c| matches!(c, ',' | ';' | '\t') && declared.chars().count() == 1)
+fn unreadable(name: &str, error: &dyn std::fmt::Display) -> BacktestError {
+    BacktestError::Given(format!("{name}: this cannot be read: {error}"))
 }
 
-/// Splits a line into `fields`, reusing their allocations.
-fn split_line(line: &str, separator: char, fields: &mut Vec<Field>) -> Result<(), (usize, &'static str)> {
-    let mut used = 0;
-    let mut start_field = |column: usize, fields: &mut Vec<Field>| {
-        if fields.len() == used {
-            fields.push(Field::default());
-        }
-        fields[used].text.clear();
-        fields[used].column = column;
-        used += 1;
-        used - 1
-    };
-    let mut characters = line.chars().enumerate().peekable();
-    let mut current = start_field(1, fields);
-    let mut quoted = false;
-    let mut closed = false;
-    while let Some((index, c)) = characters.next() {
-        let column = index + 1;
-        match c {
-            '"' if quoted && characters.peek().is_some_and(|(_, next)| *next == '"') => {
-                characters.next();
-                fields[current].text.push('"');
-            }
-            '"' if quoted => (quoted, closed) = (false, true),
-            c if quoted => fields[current].text.push(c),
-            c if c == separator => {
-                current = start_field(column + 1, fields);
-                closed = false;
-            }
-            '"' if fields[current].text.trim().is_empty() && !closed => {
-                fields[current].text.clear();
-                quoted = true;
-            }
-            c if closed && !c.is_whitespace() => return Err((column, "a comma must follow a closing quote")),
-            c => fields[current].text.push(c),
-        }
+/// Returns the separator that the first line has most often.
+fn find_separator(start: &[u8]) -> Result<u8, &'static str> {
+    let line = start.trim_ascii_start().split(|byte| *byte == b'\n').next().unwrap_or_default();
+    if matches!(line, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [_, 0, ..]) {
+        return Err("this file is UTF-16: save it as \"CSV UTF-8\"");
     }
-    if quoted {
-        return Err((fields[current].column, "this quote is not closed on its line"));
+    if line.trim_ascii_end().contains(&b'\r') {
+        return Err("its lines end with CR alone (\"CSV Macintosh\"): save it as \"CSV UTF-8\"");
     }
-    fields.truncate(used);
-    Ok(())
+    let count = |separator: &u8| line.iter().filter(|byte| *byte == separator).count();
+    Ok(b"\t;,".iter().copied().max_by_key(count).unwrap_or(b','))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn split_fields(line: &str) -> Result<Vec<(usize, String)>, (usize, &'static str)> {
-        let mut fields = Vec::new();
-        split_line(line, ',', &mut fields)?;
-        Ok(fields.into_iter().map(|field| (field.column, field.text)).collect())
-    }
-
     #[test]
-    fn quoted_fields_keep_commas_and_columns_count_characters() {
-        let actual = split_fields(r#"a,"b, ""c""",ü,d"#).expect("good");
-        assert_eq!(actual, [(1, "a".into()), (3, r#"b, "c""#.into()), (14, "ü".into()), (16, "d".into())]);
-        assert_eq!(split_fields("a,,").expect("good").len(), 3);
-        assert_eq!(split_fields(r#"a,"b"#), Err((3, "this quote is not closed on its line")));
-        assert_eq!(split_fields(r#""a"b"#), Err((4, "a comma must follow a closing quote")));
+    fn note_may_span_lines_beside_a_column_of_the_users_own() {
+        let text = "from,Ticket,to,note\r\n1,T-1,2,\"a, \"\"b\"\"\nc\"\r\n";
+        assert_eq!(read_rows(text).expect("good"), [["1", "2", "a, \"b\"\nc"]]);
+        let error = read_rows(&format!("{text}3,T-2,4,\"open\n5,T-3,6,lost\n")).expect_err("a quote is open");
+        assert_eq!(error.to_string(), "x.csv:4:1: a quote on this line is never closed");
     }
 
     #[test]
     fn parses_rfc3339_and_unix_seconds() {
         assert_eq!(parse_timestamp("2026-07-30T03:12:44.5Z"), Ok(1_785_381_164_500));
         assert_eq!(parse_timestamp("2026-07-30T05:12:44+02:00"), Ok(1_785_381_164_000));
+        for printed in ["2026-07-30 03:12:44 UTC", "2026-07-30 05:12:44 +0200"] {
+            assert_eq!(parse_timestamp(printed), Ok(1_785_381_164_000));
+        }
         assert_eq!(parse_timestamp("1785381164.25"), Ok(1_785_381_164_250));
         assert!(parse_timestamp("1785381164250").expect_err("milliseconds").to_string().contains("milliseconds?"));
         for invalid in ["", "yesterday", "-5", "NaN", "inf", "1960-01-01T00:00:00Z"] {
@@ -305,7 +284,7 @@ mod tests {
         let rows = read_rows("\u{feff}to, From\r\n\r\n2,1\r\n").expect("good");
         assert_eq!(rows, [["1", "2", ""]]);
         let error_of = |text: &str| read_rows(text).expect_err("wrong").to_string();
-        assert_eq!(error_of("from,to,note,nots\n"), "x.csv:1:14: there is no column `nots`: did you mean `note`?");
+        assert_eq!(error_of("to,fromm\n"), "x.csv:1:4: there is no column `fromm`: did you mean `from`?");
         assert_eq!(error_of("from,note\n"), "x.csv:1:1: the column `to` is missing; the first line must name from,to");
         assert_eq!(error_of("from,to,from\n"), "x.csv:1:9: the column `from` is there twice");
         assert_eq!(error_of("from,to\n1,2\n1\n"), "x.csv:3:1: there are 1 fields, and the first line has 2");

@@ -1,5 +1,7 @@
 //! Parses the timestamps in CSV files and on the command line.
 
+use kernel::model::parse_time;
+
 /// A text that is not a usable timestamp. Each variant holds the text.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum TimestampError {
@@ -28,7 +30,7 @@ pub(crate) fn parse_timestamp(text: &str) -> Result<i64, TimestampError> {
         Ok(seconds) if (0.0..=MAX_SECONDS).contains(&seconds) => return Ok((seconds * 1000.0).round() as i64),
         Ok(seconds) if seconds > MAX_SECONDS => TimestampError::TooLarge,
         Ok(_) => TimestampError::NegativeOrNan,
-        Err(_) => match text.parse().map(jiff::Timestamp::as_millisecond) {
+        Err(_) => match parse_time(text).map(jiff::Timestamp::as_millisecond) {
             Ok(milliseconds @ 0..) => return Ok(milliseconds),
             Ok(_) => TimestampError::BeforeEpoch,
             Err(_) => TimestampError::Syntax,

@@ -49,7 +49,15 @@ pub fn test(global: &Global, args: &commands::changes::random::TestOrRandomArgs)
 pub async fn dispatch(global: &Global, subcommand: &CliCommand) -> Result<(), Failure> {
     let mut subcommand = subcommand.clone();
     if let Some((name, wanted)) = id_argument(&mut subcommand) {
-        service_names::resolve(global, name, wanted).await?;
+        let resolved = service_names::resolve(global, name, wanted).await;
+        // Without an outage, a command may wait for its second approver.
+        if resolved.is_err()
+            && let CliCommand::Deny { incident: Some(service), .. } = &subcommand
+        {
+            let denial = OperatorCommand::DenyOrders { service: Some(service.as_str().into()) };
+            return Context::new(global)?.submit(denial).await.map(drop);
+        }
+        resolved?;
     }
     let subcommand = &subcommand;
     match subcommand {

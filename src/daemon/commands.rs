@@ -40,6 +40,7 @@ impl<'a> Commands<'a> {
             Request::Runs(page, reply) => drop(reply.send(engine.page_of_runs(now, &page))),
             Request::Run(id, reply) => drop(reply.send(engine.run(now, &id))),
             Request::Notices(reply) => drop(reply.send(self.driver.notices().undelivered())),
+            Request::OpenOrders(reply) => drop(reply.send(engine.open_orders(now))),
             Request::Choices(reply) => drop(reply.send(engine.choices(now))),
             Request::Evidence(reply) => drop(reply.send(engine.plan_evidence(now))),
             Request::SavedCopies(reply) => drop(reply.send(engine.saved_copies())),

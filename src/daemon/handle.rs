@@ -45,6 +45,7 @@ pub(crate) enum Request {
     Run(RunId, oneshot::Sender<Option<RunView>>),
     Notices(oneshot::Sender<Vec<NoticeView>>),
     Choices(oneshot::Sender<Vec<ChoiceView>>),
+    OpenOrders(oneshot::Sender<Vec<kernel::OpenOrder>>),
     Evidence(oneshot::Sender<EvidenceView>),
     SavedCopies(oneshot::Sender<Vec<SavedCopy>>),
     Scorecard(Page, oneshot::Sender<Scorecard>),
@@ -199,6 +200,10 @@ impl crate::api::Handle for DaemonHandle {
 
     async fn notices(&self) -> Vec<NoticeView> {
         self.request(Request::Notices).await.unwrap_or_default()
+    }
+
+    async fn open_orders(&self) -> Vec<kernel::OpenOrder> {
+        self.request(Request::OpenOrders).await.unwrap_or_default()
     }
 
     async fn choices(&self) -> Vec<ChoiceView> {

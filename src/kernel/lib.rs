@@ -50,3 +50,7 @@ pub use run::parameters::ActionFacts;
 mod compat;
 #[doc(hidden)]
 pub use compat::*;
+#[doc(hidden)]
+pub use engine::commands::access::orders::OpenOrder;
+#[doc(hidden)]
+pub use event::OrderedMove;

@@ -215,10 +215,11 @@ impl Evaluator {
     }
 
     async fn check_action(&self, config: &ReadinessConfig, step: &Step, spec: &ActionSpec) -> StepCheck {
+        let subject = step.program_label().unwrap_or_else(|| spec.target.clone());
         let action = match providers::registry::build(spec, &self.clients) {
             Ok(action) => action,
             Err(error) => {
-                return StepCheck::Found(vec![Finding::not_ready(&spec.target, Aspect::Matches, error.to_string())]);
+                return StepCheck::Found(vec![Finding::not_ready(&subject, Aspect::Matches, error.to_string())]);
             }
         };
         let timeout = config.table.step_timeout.get();
@@ -237,7 +238,7 @@ impl Evaluator {
                 deadline,
                 authority: Arc::new(DenyAll),
             },
-            subject: spec.target.clone(),
+            subject: subject.clone(),
             limits,
         };
         let permission_deadline = deadline.checked_sub(timeout / 20).unwrap_or(deadline);
@@ -264,7 +265,7 @@ impl Evaluator {
         };
         let Ok(findings) = tokio::time::timeout_at(deadline.into(), checks).await else {
             let reason = format!("no answer within {}", config.table.step_timeout);
-            return StepCheck::Found(vec![Finding::unknown(&spec.target, Aspect::Exists, reason)]);
+            return StepCheck::Found(vec![Finding::unknown(&subject, Aspect::Exists, reason)]);
         };
 
         if findings.is_empty() {

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use super::inputs::ReadinessConfig;
-use kernel::model::{Aspect, Finding, RegionName, ScenarioName};
+use kernel::model::{Aspect, CauseKind, Finding, RegionName, ScenarioName};
 use kernel::report::view::StatusView;
 
 #[derive(Debug, Default)]
@@ -19,7 +19,7 @@ impl StatusSummary {
         let is_outside_primary =
             |region: Option<&RegionName>| region.is_none_or(|region| !config.primaries.contains(region));
         let degraded = status.probes.iter().filter(|view| view.degraded && is_outside_primary(view.region.as_ref()));
-        let expiring = degraded.filter(|view| view.why.contains("certificate ends"));
+        let expiring = degraded.filter(|view| view.has_cause(CauseKind::CertificateExpiring));
         Self {
             moved: status.moved.iter().map(|moved| moved.scenario.clone()).collect(),
             expiring: expiring

@@ -147,6 +147,7 @@ fn entries(cause: &str) -> Vec<(i64, JournalEntry)> {
                 by: "ana (uid 1001)".into(),
                 command: "{\"command\":\"ack\"}".into(),
                 result: "acknowledged".into(),
+                orders: Vec::new(),
             },
         ),
         (

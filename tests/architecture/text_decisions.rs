@@ -26,6 +26,8 @@ const READERS: [(&str, &[&str]); 7] = [
             "model::template",
             "model::text",
             "model::time::from_str",
+            "model::time::parse_time",
+            "model::execution::schedule::expand_shorthand",
         ],
     ),
     (
@@ -63,9 +65,10 @@ const READERS: [(&str, &[&str]); 7] = [
         ],
     ),
     (
-        "the kind of an action that runs the user's own code or request, proves a router, or makes a server read-only",
+        "the documented kind of an action",
         &[
             "decide::placement::observe::fences::only_makes_read_only",
+            "plan::application::standby_needs_writer",
             "plan::router_check",
             "report::readiness::findings::defer_created_resources",
             "run::guards::failed_fence::failed_fence",
@@ -76,6 +79,7 @@ const READERS: [(&str, &[&str]); 7] = [
         &[
             "model::settings::is_generated",
             "report::incident::summary",
+            "report::view::probe::has_cause",
             "report::view::probe::health_for_its_role",
             "report::view::stopped",
         ],
@@ -230,4 +234,54 @@ fn kernel_decides_by_types_and_not_by_text() {
     assert_none("these inspect a text; give the fact a field or a variant", decisions.cloned());
     let unused = readers().filter(|reader| !places.iter().any(|place| is_within(place, reader)));
     assert_none("remove these from READERS", unused.map(ToString::to_string));
+}
+
+/// The names under which the shell and the providers keep a text for people.
+const MESSAGES: [&str; 4] = ["detail", "evidence", "reason", "why"];
+
+/// Finds the functions that search such a text. These crates parse much else that servers and users write.
+#[derive(Default)]
+struct MessageReaders {
+    function: String,
+    found: BTreeSet<String>,
+}
+
+impl Visit<'_> for MessageReaders {
+    fn visit_item_mod(&mut self, item: &syn::ItemMod) {
+        if !is_test_only(&item.attrs) {
+            visit::visit_item_mod(self, item);
+        }
+    }
+
+    fn visit_signature(&mut self, signature: &syn::Signature) {
+        self.function = signature.ident.to_string();
+    }
+
+    fn visit_expr_method_call(&mut self, call: &syn::ExprMethodCall) {
+        let name = match &*call.receiver {
+            Expr::Field(syn::ExprField { member: syn::Member::Named(name), .. }) => Some(name),
+            Expr::Path(path) => path.path.get_ident(),
+            _ => None,
+        };
+        let is_search = ["contains", "starts_with", "ends_with"].iter().any(|method| call.method == method);
+        if is_search && name.is_some_and(|name| MESSAGES.iter().any(|message| name == message)) {
+            self.found.insert(self.function.clone());
+        }
+        visit::visit_expr_method_call(self, call);
+    }
+}
+
+#[test]
+fn shell_and_providers_decide_nothing_from_their_own_messages() {
+    let mut places = BTreeSet::new();
+    for (path, module) in ["src", "src/providers"].into_iter().flat_map(|root| Crate::load(root).modules.iter()) {
+        let mut finder = MessageReaders::default();
+        finder.visit_file(&syn::parse_file(&read(&module.file)).unwrap());
+        places.extend(finder.found.iter().map(|function| format!("{}::{function}", path.join("::"))));
+    }
+    let listed = read("tests/architecture/message_readers.txt");
+    let allowed: BTreeSet<_> =
+        listed.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).map(str::to_owned).collect();
+    assert_none("these search a message; give the fact a code or a variant", places.difference(&allowed).cloned());
+    assert_none("remove these from message_readers.txt", allowed.difference(&places).cloned());
 }

@@ -35,7 +35,12 @@ impl Harness {
         let (mut journal, _outbox, _authority) = SqliteState::open(&self.state_path())?.split();
         journal.replay()?;
         for seq in 1..=records {
-            let entry = JournalEntry::Command { by: author.into(), command: "pause".into(), result: "done".into() };
+            let entry = JournalEntry::Command {
+                by: author.into(),
+                command: "pause".into(),
+                result: "done".into(),
+                orders: Vec::new(),
+            };
             journal.append(&[JournalRecord::new(seq, WallTime(1_785_381_164_000), entry)])?;
         }
         Ok(())

@@ -33,6 +33,15 @@ pub(super) fn page() -> Page {
         OperatorCommand::ResumeRuns { runs: vec!["RUN-20261221-001".into()] },
     ]);
     commands.push(OperatorCommand::LeadWithoutCluster);
+    commands.push(OperatorCommand::DenyOrders { service: Some("shop".into()) });
+    commands.push(OperatorCommand::MoveAfter {
+        scenario: "shop-east-to-west".into(),
+        kind: kernel::OrderedMove::Failover,
+        allow_data_loss: None,
+        after: vec!["auth".into()],
+        since: kernel::model::Epoch(7),
+        except: Vec::new(),
+    });
     commands.push(OperatorCommand::PauseRun { run: "RUN-20261221-001".into() });
     commands.push(OperatorCommand::ResumeRun { run: "RUN-20261221-001".into() });
     let scope = kernel::model::MaintenanceScope { services: ["shop".into()].into(), ..Default::default() };

@@ -124,6 +124,7 @@ pub(super) fn build(
     live.gantt = runs::gantt::gantt(cx, !live.stopped.is_empty());
     live.timeline = timeline::entries(cx);
     live.cards = Vec::from([
+        Card { kind: "choice", title: "Waits for another approver", lines: operators::orders(cx) },
         Card { kind: "people", title: "Who has it", lines: operators::people(cx) },
         Card { kind: "guards", title: "Why it does not act", lines: operators::blocked(cx) },
         Card { kind: "choice", title: "Choose the primary", lines: primary::lines(cx) },

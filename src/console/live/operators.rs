@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use super::elements::{Line, Link, MAX_BATCH, Tone, common_value, fingerprint, merge_alike, truncate_lines};
 use super::fleet::{Service, State};
 use super::inputs::{Inputs, incident_subject};
-use kernel::OperatorCommand;
-use kernel::model::access::user_name;
+use kernel::model::access::{is_same_person, user_name};
 use kernel::model::time_format::format_deadline;
 use kernel::model::{Decision, EventName, HoldReason, IncidentId, Readiness};
 use kernel::report::view::{EscalationView, GuardView, IncidentView};
 use kernel::wording::holds::describe_hold;
 use kernel::wording::names::PlanNames;
+use kernel::{OpenOrder, OperatorCommand};
 
 /// An open event, which is acknowledged as a whole.
 struct OpenEvent<'a> {
@@ -84,6 +84,29 @@ pub(super) fn people(cx: &Inputs<'_>) -> Vec<Line> {
         lines.insert(0, Line::new(Tone::Warn, format!("{count} outages are not acknowledged.")).with_buttons(button));
     }
     truncate_lines(lines)
+}
+
+/// Returns the commands that wait for another approver.
+pub(super) fn orders(cx: &Inputs<'_>) -> Vec<Line> {
+    let shown: HashSet<&str> = cx.services.iter().map(|service| service.name).collect();
+    let is_shown = |order: &&OpenOrder| {
+        cx.is_overview() || order.service.as_ref().is_some_and(|service| shown.contains(service.as_str()))
+    };
+    let line = |order: &OpenOrder| {
+        let OpenOrder { service, command, command_line, approved_by, required } = order;
+        let names: Vec<_> = approved_by.iter().map(|by| user_name(by)).collect();
+        let text = format!("`{command_line}` needs {required} approvers. So far: {}.", names.join(", "));
+        // A signed link answers only the request of its outage.
+        if cx.viewer.link.is_some() {
+            return Line::new(Tone::Warn, text);
+        }
+        let subject = fingerprint((service, command_line, approved_by));
+        let has_approved = approved_by.iter().any(|by| is_same_person(by, &cx.viewer.identity.by));
+        let confirm = if has_approved { None } else { cx.button("Confirm", &subject, command.clone()) };
+        let deny = cx.button("Deny", &subject, OperatorCommand::DenyOrders { service: service.clone() });
+        Line::new(Tone::Warn, text).with_buttons(confirm.into_iter().chain(deny))
+    };
+    truncate_lines(cx.snapshot.records.orders.iter().filter(is_shown).map(line).collect())
 }
 
 /// Returns the open tasks of finished runs and the open follow-ups of incidents.

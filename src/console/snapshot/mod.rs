@@ -44,6 +44,7 @@ pub(super) struct Records {
     /// Newest first.
     pub(super) runs: Vec<RunView>,
     pub(super) choices: Vec<ChoiceView>,
+    pub(super) orders: Vec<kernel::OpenOrder>,
 }
 
 #[derive(Default)]
@@ -145,8 +146,9 @@ async fn newest_records(handle: &dyn Handle, status: &StatusView) -> Records {
     let recent = moves.filter(|since| status.at.since(*since) < SHOW_FINISHED_FOR).count();
     let limit = (open + recent + status.runs.len() + MIN_RECORDS).min(MAX_RECORDS);
     let page = || Page { limit: Some(limit), ..Page::default() };
-    let (incidents, runs, choices) = tokio::join!(handle.incidents(page()), handle.runs(page()), handle.choices());
-    Records { event: None, incidents, runs, choices }
+    let (incidents, runs, choices, orders) =
+        tokio::join!(handle.incidents(page()), handle.runs(page()), handle.choices(), handle.open_orders());
+    Records { event: None, incidents, runs, choices, orders }
 }
 
 /// Fetches an incident, its event, and the event's newest incidents and runs, in a fixed number of requests.
@@ -176,7 +178,8 @@ async fn event_records(handle: &dyn Handle, id: &IncidentId) -> Records {
     if !incidents.iter().any(|incident| incident.id == own.id) {
         incidents.push(own);
     }
-    Records { event, incidents, runs, choices: handle.choices().await }
+    let (choices, orders) = tokio::join!(handle.choices(), handle.open_orders());
+    Records { event, incidents, runs, choices, orders }
 }
 
 impl Snapshot {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::decide::approval::pending::{DueRequest, PendingCommand};
+use crate::decide::approval::pending::DueRequest;
 use crate::decide::placement::decided::DecidedUnits;
 use crate::decide::state::ScenarioState;
 use crate::journal::state::ledger::Ledger;
@@ -28,7 +28,7 @@ pub(crate) struct Decider {
     pub(super) scenarios: Vec<ScenarioState>,
     pub(super) related: Vec<RelatedScenarios>,
     /// Cached hashes of the configured plans. Every decision needs one, and hashing is expensive.
-    pub(super) plan_hashes: HashMap<PlanName, PlanHash>,
+    pub(crate) plan_hashes: HashMap<PlanName, PlanHash>,
     /// The index of each scenario in the settings.
     scenario_indexes: HashMap<ScenarioName, ScenarioIndex>,
     services: ServiceIndex,
@@ -45,8 +45,6 @@ pub(crate) struct Decider {
     /// The scenarios that require more approvals than they configure, because another scenario that changes the same
     /// resource does.
     raised_approvals: HashMap<ScenarioName, u32>,
-    /// The manual commands that wait for another approver, oldest first.
-    pending_commands: Vec<PendingCommand>,
     /// The approval requests to send, by event and severity. Empty between evaluations.
     pub(super) due_requests: BTreeMap<(IncidentId, Severity), DueRequest>,
     /// The scenarios with `from` and `to` of each service.
@@ -76,7 +74,6 @@ impl Decider {
             declared_ttls: RefCell::default(),
             orphans: Vec::new(),
             raised_approvals: HashMap::new(),
-            pending_commands: Vec::new(),
             due_requests: BTreeMap::new(),
             directions: index_directions(&settings),
             parts: Parts::new(&settings),
@@ -112,18 +109,12 @@ impl Decider {
     /// Discards the decision state and retains the observed state, because this member no longer leads.
     pub(crate) fn forget_decisions(&mut self) {
         self.scenarios.iter_mut().for_each(ScenarioState::forget_decisions);
-        self.pending_commands.clear();
         self.due_requests.clear();
     }
 
     /// Restores the state that a checkpoint saved.
-    pub(crate) fn restore(
-        &mut self,
-        states: Vec<ScenarioState>,
-        orphans: Vec<IncidentId>,
-        pending: Vec<PendingCommand>,
-    ) {
-        (self.scenarios, self.orphans, self.pending_commands) = (states, orphans, pending);
+    pub(crate) fn restore(&mut self, states: Vec<ScenarioState>, orphans: Vec<IncidentId>) {
+        (self.scenarios, self.orphans) = (states, orphans);
     }
 
     pub(crate) fn scenario_index(&self, scenario: &ScenarioName) -> Option<ScenarioIndex> {
@@ -226,14 +217,6 @@ impl Decider {
 
     pub(crate) fn set_raised_approvals(&mut self, raised: HashMap<ScenarioName, u32>) {
         self.raised_approvals = raised;
-    }
-
-    pub(crate) fn pending_commands(&self) -> &[PendingCommand] {
-        &self.pending_commands
-    }
-
-    pub(crate) fn pending_commands_mut(&mut self) -> &mut Vec<PendingCommand> {
-        &mut self.pending_commands
     }
 
     pub(crate) fn orphans(&self) -> &[IncidentId] {

@@ -2,6 +2,7 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::decider::Decider;
+use crate::decide::placement::observe::local_failover::reporters;
 use crate::decide::placement::observe::parts::is_application_excused;
 use crate::decide::regions::stored::{Direction, is_active};
 use crate::detect::monitor::Monitor;
@@ -43,6 +44,17 @@ pub(crate) fn has_left_region(ledger: &Ledger, scenario: &ScenarioSettings) -> b
         && (is_dormant(ledger, scenario) || ledger.active_run_of(&scenario.service).is_some_and(is_leaving))
 }
 
+/// True if the API of the scenario's `from` is silent, and the switchover has yet to promote. No step causes that.
+fn is_lost_while_leaving(inputs: Inputs<'_>, scenario: &ScenarioSettings) -> bool {
+    let awaits_promotion = |run: &RunLedger| run.promotions().any(|step| !run.is_done(step));
+    let is_silent = |direction| {
+        reporters(inputs, direction).any(|probe| probe.health() == Some(Health::Unknown) && probe.is_api_silent())
+    };
+    !is_dormant(inputs.ledger, scenario)
+        && inputs.ledger.active_run_of(&scenario.service).is_some_and(awaits_promotion)
+        && Direction::named(inputs.settings, inputs, &scenario.name).is_some_and(is_silent)
+}
+
 /// Returns the open incident of the side that this scenario's service moved to.
 pub(crate) fn new_side_incident<'a>(inputs: Inputs<'a>, scenario: &ScenarioName) -> Option<&'a Incident> {
     // Each watcher directly follows its scenario in the settings.
@@ -55,7 +67,7 @@ pub(crate) fn new_side_incident<'a>(inputs: Inputs<'a>, scenario: &ScenarioName)
 
 /// Evaluates a scenario's condition.
 pub(crate) fn evaluate_condition(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> Outage {
-    if has_left_region(inputs.ledger, scenario) {
+    if has_left_region(inputs.ledger, scenario) && !is_lost_while_leaving(inputs, scenario) {
         return Outage { truth: Truth::False, lacks_quorum: false };
     }
     let Some(watched) = &scenario.watches_after else {

@@ -68,6 +68,10 @@ impl Engine {
             }
             self.evaluate(now);
         }
+        if self.run_queued_moves(now) {
+            self.evaluate(now);
+            drive(&mut self.run_context(), now);
+        }
         resume_drill(&mut self.run_context(), now);
         remind_of_tasks(&mut self.notify_context(), now);
         send_due_notifications(&mut self.notify_context(), now);

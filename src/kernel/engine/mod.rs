@@ -25,8 +25,7 @@ use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::decider::Decider;
 use crate::decide::decision::restore_notified_reasons;
 use crate::decide::regions::edited::reset_edited_roles;
-use crate::decide::replication::evidence::renew_replication;
-use crate::decide::replication::evidence::restore_replication;
+use crate::decide::replication::evidence::{renew_replication, restore_replication};
 use crate::decide::replication::role_sync::sync_roles;
 use crate::detect::monitor::Monitor;
 use crate::detect::voting::quorum::PeerVote;
@@ -267,7 +266,9 @@ impl Engine {
             }
             EngineEvent::Refused { by, what } => {
                 let result = RecordText::CommandNotPermitted.to_string();
-                nothing_depends_on(self.commit(now, JournalEntry::Command { by, command: what, result }));
+                nothing_depends_on(
+                    self.commit(now, JournalEntry::Command { by, command: what, result, orders: Vec::new() }),
+                );
                 false
             }
             EngineEvent::Ending => {

@@ -111,6 +111,26 @@ pub enum OperatorCommand {
     },
     /// End the pause of several runs.
     ResumeRuns { runs: Vec<RunId> },
+    /// Cancels the commands that wait for another approver or for their turn: those of one service's unit, or all.
+    DenyOrders {
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        service: Option<ServiceName>,
+    },
+    /// Moves one of several services, as soon as those that it depends on have moved.
+    MoveAfter {
+        scenario: ScenarioName,
+        kind: OrderedMove,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        allow_data_loss: Option<HumanDuration>,
+        /// The services that must move first.
+        #[serde(default)]
+        after: Vec<ServiceName>,
+        /// The daemon's epoch before the first of them was told to move.
+        since: Epoch,
+        /// The services that must stay. The move is refused if it would take one along.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        except: Vec<ServiceName>,
+    },
     /// Declare an incident that no probe can detect.
     Declare {
         /// The incident's severity.
@@ -300,6 +320,32 @@ pub enum OperatorCommand {
 
 #[doc(hidden)]
 impl OperatorCommand {
+    /// Returns the form in which the journal keeps it.
+    pub(crate) fn to_json(&self) -> String {
+        serde_json::to_string(self).unwrap_or_default()
+    }
+
+    /// Returns the data loss that a command to move accepts.
+    pub(crate) fn allowed_loss(&self) -> Option<HumanDuration> {
+        match self {
+            Self::Failover { allow_data_loss, .. }
+            | Self::Execute { allow_data_loss, .. }
+            | Self::MoveAfter { allow_data_loss, .. } => *allow_data_loss,
+            _ => None,
+        }
+    }
+
+    pub(crate) fn with_allowed_loss(&self, loss: Option<HumanDuration>) -> Self {
+        let mut command = self.clone();
+        if let Self::Failover { allow_data_loss, .. }
+        | Self::Execute { allow_data_loss, .. }
+        | Self::MoveAfter { allow_data_loss, .. } = &mut command
+        {
+            *allow_data_loss = loss;
+        }
+        command
+    }
+
     /// Returns the command's name in the API, from a fixed set.
     pub fn name(&self) -> &'static str {
         match self {
@@ -320,6 +366,8 @@ impl OperatorCommand {
             Self::SkipSteps { .. } => "skip_steps",
             Self::ApproveSteps { .. } => "approve_steps",
             Self::ResumeRuns { .. } => "resume_runs",
+            Self::DenyOrders { .. } => "deny_orders",
+            Self::MoveAfter { .. } => "move_after",
             Self::Declare { .. } => "declare",
             Self::Close { .. } => "close",
             Self::Deny { .. } => "deny",
@@ -342,6 +390,45 @@ impl OperatorCommand {
             Self::TokenRevoke { .. } => "token_revoke",
             Self::SignIn => "sign_in",
             Self::SignOut { .. } => "sign_out",
+        }
+    }
+}
+
+/// The way in which the services of a region move.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[doc(hidden)]
+pub enum OrderedMove {
+    Failover,
+    /// With the steps that are meant for a region that still works.
+    GracefulFailover,
+    Failback,
+    /// It discards the data that only the old primary has.
+    DiscardingFailback,
+}
+
+#[doc(hidden)]
+impl OrderedMove {
+    /// Returns the command that moves one service now. `plan` is that of its failover.
+    pub fn command(
+        self,
+        scenario: &ScenarioName,
+        plan: &PlanName,
+        allow_data_loss: Option<HumanDuration>,
+    ) -> OperatorCommand {
+        let scenario = scenario.clone();
+        match self {
+            Self::Failover => OperatorCommand::Failover { scenario, allow_data_loss },
+            Self::GracefulFailover => OperatorCommand::Execute {
+                plan: plan.clone(),
+                parameters: Default::default(),
+                kind: RunKind::Graceful,
+                allow_data_loss,
+                incident: None,
+                anyway: false,
+            },
+            Self::Failback => OperatorCommand::Failback { scenario, discard: false },
+            Self::DiscardingFailback => OperatorCommand::Failback { scenario, discard: true },
         }
     }
 }

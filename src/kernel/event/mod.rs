@@ -18,3 +18,5 @@ pub(crate) use crate::model::RefusalCode;
 
 #[doc(hidden)]
 pub use crate::compat::event::*;
+#[doc(hidden)]
+pub use command::OrderedMove;

@@ -5,6 +5,7 @@ use std::fmt;
 
 use super::{OperatorCommand, Refusal, RefusalCode, refuse};
 use crate::model::access::{Role, display_name, is_program, is_same_person};
+use crate::model::response::order::QueuedMove;
 
 pub use crate::compat::command::{RULES, rule_for};
 
@@ -86,6 +87,8 @@ pub(crate) const ALL_RULES: &[Rule] = &[
     rule("token_revoke", Role::Operator, "", ""),
     rule("sign_in", Role::Viewer, "", ""),
     rule("sign_out", Role::Viewer, "", ""),
+    rule("deny_orders", Role::Approver, "", ""),
+    rule("move_after", Role::Approver, "", AFFECTS_GUARDED_SCENARIO),
 ];
 
 #[doc(hidden)]
@@ -110,9 +113,16 @@ pub(crate) struct Caller<'a> {
 pub(crate) struct Authorized<'a> {
     by: &'a str,
     role: Role,
+    /// True if `by` names all the approvers that the command needs.
+    is_quorum: bool,
 }
 
 impl<'a> Authorized<'a> {
+    /// Acts for the approvers of a move whose turn has come.
+    pub(crate) fn by_approvers_of(queued: &'a QueuedMove) -> Self {
+        Self { by: &queued.by, role: Role::Approver, is_quorum: true }
+    }
+
     /// Checks the role against the table. `elevation_reason` is set if the command could lead to an unapproved action,
     /// which requires an approver.
     ///
@@ -125,7 +135,7 @@ impl<'a> Authorized<'a> {
     ) -> Result<Self, Refusal> {
         let needed = if elevation_reason.is_some() { Role::Approver } else { command.rule().least };
         if role >= needed {
-            return Ok(Self { by, role });
+            return Ok(Self { by, role, is_quorum: false });
         }
         let reason = elevation_reason.map(|reason| format!(": {reason}")).unwrap_or_default();
         let fix = format!("ask one, or have the name added to `{}` under [control] and reload", needed.list());
@@ -185,7 +195,7 @@ impl ApprovalQuorum {
             }
         }
         let names: Vec<&str> = distinct.into_iter().map(display_name).collect();
-        (names.len() >= required as usize).then(|| Self(join_names(&names)))
+        (user.is_quorum || names.len() >= required as usize).then(|| Self(join_names(&names)))
     }
 
     /// Returns the users' names, for the journal.

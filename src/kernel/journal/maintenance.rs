@@ -2,12 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::access::is_same_person;
 use crate::model::{MAX_MAINTENANCE, MaintenanceScope, MaintenanceWindow, PlannedMaintenance, WallTime};
 
 /// The durable part of maintenance.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MaintenanceLog {
-    /// The windows that operators started, one per scope.
+    /// The windows that operators started, one per scope and person.
     started: Vec<MaintenanceWindow>,
     /// The last time that an operator ended the windows within each scope. This ends planned windows early.
     ended: Vec<(MaintenanceScope, WallTime)>,
@@ -37,6 +38,19 @@ impl MaintenanceLog {
         self.started.retain(|window| !window.scope.is_within(&scope));
         self.ended.retain(|(other, _)| *other != scope);
         self.ended.push((scope, at));
+    }
+
+    /// Starts a window. It replaces only that of the same scope and person.
+    pub(crate) fn start_own(&mut self, at: WallTime, window: MaintenanceWindow) {
+        self.begin_change(at);
+        self.started.retain(|other| other.scope != window.scope || !is_same_person(&other.by, &window.by));
+        self.started.push(window);
+    }
+
+    /// Ends one person's windows within a scope.
+    pub(crate) fn end_own(&mut self, at: WallTime, scope: &MaintenanceScope, by: &str) {
+        self.begin_change(at);
+        self.started.retain(|window| !window.scope.is_within(scope) || !is_same_person(&window.by, by));
     }
 
     /// Counts a change, and forgets what has expired.

@@ -8,6 +8,7 @@ use crate::journal::legacy;
 use crate::journal::state::ledger::{IllegalRecord, Ledger};
 use crate::journal::state::run::RunLedger;
 use crate::journal::times::MonotonicTimes;
+use crate::model::response::order::{OrderChange, Orders};
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{JournalEntry, JournalFormat, JournalRecord, Now, RunId};
 use crate::wording::commands::DaemonRefusal;
@@ -39,12 +40,22 @@ pub(crate) struct Journal {
     ledger: Ledger,
     times: MonotonicTimes,
     origin: Origin,
+    /// The changes that the record of the present command will carry.
+    order_changes: Vec<OrderChange>,
+    /// The orders that cannot be recorded: on a member that does not lead, or in an earlier format.
+    pub(crate) unrecorded_orders: Orders,
 }
 
 impl Journal {
     /// Creates the journal for a process that starts at `now`.
     pub(crate) fn new(ledger: Ledger, now: Now) -> Self {
-        Self { times: MonotonicTimes::from_ledger(&ledger, now), ledger, origin: Origin::Engine }
+        Self {
+            times: MonotonicTimes::from_ledger(&ledger, now),
+            ledger,
+            origin: Origin::Engine,
+            order_changes: Vec::new(),
+            unrecorded_orders: Orders::default(),
+        }
     }
 
     pub(crate) fn ledger(&self) -> &Ledger {
@@ -109,6 +120,27 @@ impl Journal {
         }
     }
 
+    fn records_orders(&self, status: &DaemonStatus) -> bool {
+        !status.is_follower() && self.format(status) == JournalFormat::Typed
+    }
+
+    pub(crate) fn orders(&self, status: &DaemonStatus) -> &Orders {
+        if self.records_orders(status) { &self.ledger.orders } else { &self.unrecorded_orders }
+    }
+
+    /// Changes the orders with the record of the present command.
+    pub(crate) fn change_orders(&mut self, status: &DaemonStatus, now: Now, change: OrderChange) {
+        if self.records_orders(status) {
+            self.order_changes.push(change);
+        } else {
+            self.unrecorded_orders.apply(now.wall, &[change]);
+        }
+    }
+
+    pub(crate) fn take_order_changes(&mut self) -> Vec<OrderChange> {
+        std::mem::take(&mut self.order_changes)
+    }
+
     /// Returns the format of the next record.
     pub(crate) fn format(&self, status: &DaemonStatus) -> JournalFormat {
         if self.ledger.has_typed_records { JournalFormat::Typed } else { status.readable_format() }
@@ -144,6 +176,7 @@ impl Journal {
 
     /// Replaces the ledger with the state that is known to be durable.
     pub(crate) fn reset(&mut self, durable: Ledger, now: Now) {
+        self.unrecorded_orders = Orders::default();
         // Keep the marks if possible, because the wall times may come from another member's clock.
         if self.ledger != durable {
             self.times = MonotonicTimes::from_ledger(&durable, now);

@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::model::response::order::OrderChange;
 use crate::model::serde_helpers::{is_zero, with_text_in_by};
 use crate::model::token::Token;
 use crate::model::{
@@ -401,6 +402,9 @@ pub enum JournalEntry {
         command: String,
         /// The command's result.
         result: String,
+        /// What it has changed among the commands that wait.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        orders: Vec<OrderChange>,
     },
     /// Replaces the roles of a service's regions.
     RolesChanged {
@@ -443,12 +447,18 @@ pub enum JournalEntry {
         /// The operator.
         by: String,
         window: MaintenanceWindow,
+        /// True if the windows of other people stay.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        own_only: bool,
     },
     /// An operator ended the maintenance windows within a scope.
     MaintenanceEnded {
         /// The operator.
         by: String,
         scope: MaintenanceScope,
+        /// True if the windows of other people stay.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        own_only: bool,
     },
     /// A regional event changed.
     EventChanged {

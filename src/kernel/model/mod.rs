@@ -85,6 +85,8 @@ pub use settings::{
 };
 pub use syntax::sql::literal as sql_literal;
 pub use syntax::{EscapeError, Syntax};
+#[doc(hidden)]
+pub use time::parse_time;
 pub use time::{HumanDuration, MonoTime, Now, WallTime};
 
 #[doc(hidden)]

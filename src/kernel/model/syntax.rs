@@ -128,7 +128,10 @@ fn escape_shell(text: &str, value: &str) -> Result<String, EscapeError> {
     if is_plain {
         return Ok(value.to_owned());
     }
-    if text.contains("$(") || text.contains('`') || text.contains("<<") || text.contains('#') {
+    // A second shell would read the value after the first has removed its quotes.
+    let is_read_twice =
+        text.contains("sh -c") || text.split_whitespace().any(|word| word.rsplit('/').next() == Some("ssh"));
+    if is_read_twice || text.contains("$(") || text.contains('`') || text.contains("<<") || text.contains('#') {
         return Err(EscapeError::UnquotableInShell(value.to_owned()));
     }
     let (mut quote, mut escaped) = (None, false);

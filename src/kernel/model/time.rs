@@ -93,7 +93,7 @@ impl Serialize for WallTime {
 impl<'de> Deserialize<'de> for WallTime {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
-        let timestamp: jiff::Timestamp = text.parse().map_err(de::Error::custom)?;
+        let timestamp = parse_time(&text).map_err(de::Error::custom)?;
         Ok(Self(timestamp.as_millisecond()))
     }
 }
@@ -204,23 +204,10 @@ impl FromStr for HumanDuration {
         if !text.trim_start().starts_with(|c: char| c.is_ascii_digit()) {
             return Err(error());
         }
-        // jiff's largest unit is hours, because calendar days vary in length. In settings, a day is 24 h.
-        let (days, rest) = match text.trim().split_once('d').map(|(days, rest)| (days.trim_end(), rest)) {
-            Some((days, rest)) if !days.is_empty() && days.bytes().all(|c| c.is_ascii_digit()) => {
-                (days.parse::<u64>().map_err(|_| error())?, rest.trim_start())
-            }
-            _ => (0, text.trim()),
-        };
-        let days = days.checked_mul(24 * 3600).map(Duration::from_secs).ok_or_else(error)?;
-        let rest = if rest.is_empty() {
-            Duration::ZERO
-        } else {
-            let parsed: jiff::SignedDuration = rest.parse().map_err(|_| error())?;
-            Duration::try_from(parsed).map_err(|_| error())?
-        };
-        // A duration too long to format would not round-trip.
-        let is_representable = |total: &Duration| jiff::SignedDuration::try_from(*total).is_ok();
-        days.checked_add(rest).filter(is_representable).map(Self).ok_or_else(error)
+        // A span takes days and weeks, and a duration takes longer times.
+        let in_days = || text.trim().parse::<jiff::Span>()?.to_duration(jiff::SpanRelativeTo::days_are_24_hours());
+        let parsed = text.trim().parse::<jiff::SignedDuration>().or_else(|_| in_days()).map_err(|_| error())?;
+        Duration::try_from(parsed).map(Self).map_err(|_| error())
     }
 }
 
@@ -274,5 +261,18 @@ impl JsonSchema for HumanDuration {
             "pattern": "^[0-9]",
             "examples": ["250ms", "2s", "1m 30s", "15m", "1h"]
         })
+    }
+}
+
+/// Parses a time that a person gives: RFC 3339, or as failoverd and PostgreSQL print it, `2026-09-21 14:43:20 UTC`.
+///
+/// # Errors
+/// Fails for anything else, also for a time without a zone.
+#[doc(hidden)]
+pub fn parse_time(text: &str) -> Result<jiff::Timestamp, jiff::Error> {
+    match text.trim().rsplit_once(' ') {
+        Some((civil, "UTC" | "utc" | "GMT" | "Z")) => format!("{civil}Z").parse(),
+        Some((civil, offset)) if offset.starts_with(['+', '-']) => format!("{civil}{offset}").parse(),
+        _ => text.trim().parse(),
     }
 }

@@ -161,7 +161,12 @@ mod tests {
 
     #[test]
     fn late_records_are_owned_but_outside_range() {
-        let command = || JournalEntry::Command { by: "ann".into(), command: "{}".into(), result: "done".into() };
+        let command = || JournalEntry::Command {
+            by: "ann".into(),
+            command: "{}".into(),
+            result: "done".into(),
+            orders: Vec::new(),
+        };
         let done = |duty: &str| JournalEntry::DutyDone {
             incident: "INC-1".into(),
             duty: duty.into(),

@@ -111,6 +111,12 @@ pub(crate) enum Change<'a> {
     Promote {
         target: &'a str,
     },
+    Start {
+        target: &'a str,
+    },
+    Stop {
+        target: &'a str,
+    },
     Scale {
         target: &'a str,
     },
@@ -135,6 +141,8 @@ impl fmt::Display for Change<'_> {
         match self {
             Self::Fence { target } => write!(f, "fence {target}"),
             Self::Promote { target } => write!(f, "promote {target}"),
+            Self::Start { target } => write!(f, "start {target}"),
+            Self::Stop { target } => write!(f, "stop {target}"),
             Self::Scale { target } => write!(f, "scale {target}"),
             Self::Route { target } => write!(f, "move traffic ({target})"),
             Self::Call { step, target } => write!(f, "{step} ({target})"),

@@ -239,3 +239,13 @@ pub(crate) fn timeline_line(line: &str, service: Option<&ServiceName>) -> String
     });
     reworded.unwrap_or_else(|| line.to_owned())
 }
+
+/// Returns the line of a prompt that names the services of a unit.
+pub(crate) fn moves_together(unit: &[ServiceName]) -> String {
+    const MAX_NAMES: usize = 30;
+    let names: Vec<&str> = unit.iter().take(MAX_NAMES).map(ServiceName::as_str).collect();
+    match unit.len() - names.len() {
+        0 => format!("together: {}", names.join(", ")),
+        more => format!("together: {} and {more} more", names.join(", ")),
+    }
+}

@@ -57,6 +57,10 @@ pub(crate) enum ServiceFact<'a> {
     SwitchoverMissed {
         due: WallTime,
     },
+    QueuedMoveCancelled {
+        by: &'a str,
+        reason: &'a str,
+    },
     SwitchoverCancelled {
         to: &'a RegionName,
         reason: &'a str,
@@ -210,6 +214,9 @@ impl ServiceFact<'_> {
             }
             Self::SwitchoverMissed { due } => {
                 format!("{service}: the switchover that was due at {} was missed", format_dated(due))
+            }
+            Self::QueuedMoveCancelled { by, reason } => {
+                format!("{service}: the move that {by} ordered has not started: {reason}")
             }
             Self::SwitchoverCancelled { to, reason } => {
                 format!("{service}: the switchover to {to} is cancelled: {reason}")

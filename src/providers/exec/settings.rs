@@ -162,15 +162,14 @@ impl Parameters for ExecRun {
     }
 
     fn syntax(&self, pointer: &str) -> Option<Syntax> {
-        let (list, index) = pointer.rsplit_once('/')?;
-        let (list, program) = match list {
-            "/argv" => (&self.argv, self.argv.first()?),
-            "/observe" => (self.observe.as_ref()?, self.observer()?.argv.first()?),
-            _ => return None,
-        };
-        let option = list.get(index.parse::<usize>().ok()?.checked_sub(1)?)?;
-        let is_script = is_shell(program) && option.starts_with('-') && option.ends_with('c');
-        is_script.then_some(Syntax::Shell)
+        let (argv, index) = self.word_at(pointer)?;
+        let (option, before) = argv.get(..index)?.split_last()?;
+        let is_script = before.iter().any(|word| is_shell(word)) && option.starts_with('-') && option.ends_with('c');
+        (is_script || remote_command_index(argv).is_some_and(|first| first <= index)).then_some(Syntax::Shell)
+    }
+
+    fn is_joined_by_program(&self, pointer: &str) -> bool {
+        self.word_at(pointer).is_some_and(|(argv, index)| remote_command_index(argv).is_some_and(|first| first < index))
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -201,6 +200,17 @@ impl ExecRun {
         Output { name: "last_line", meaning: "the last line that the job wrote", sample: "sample" },
         Output { name: "log", meaning: "the path of the job's log", sample: "/var/lib/failoverd/sample" },
     ];
+
+    /// Returns the command that a JSON pointer leads into, and the index in it.
+    fn word_at(&self, pointer: &str) -> Option<(&[String], usize)> {
+        let (list, index) = pointer.rsplit_once('/')?;
+        let argv = match list {
+            "/argv" => &self.argv,
+            "/observe" => self.observe.as_ref()?,
+            _ => return None,
+        };
+        Some((argv, index.parse().ok()?))
+    }
 
     pub(super) fn observer(&self) -> Option<Observer<'_>> {
         self.observe.as_deref().map(Observer::parse)
@@ -246,7 +256,7 @@ impl ExecRun {
     }
 }
 
-/// Validates a command line: the program must have an absolute path, and no argument may contain a secret.
+/// Validates a command line: the program must have an absolute path, and no argument should contain a secret.
 pub(crate) fn check_command(report: &mut Report<'_>, at: &Path, argv: &[String]) {
     let Some((path, arguments)) = argv.split_first() else {
         report.error("empty", at, "this names no program", "write the program's absolute path, then its arguments");
@@ -265,11 +275,12 @@ pub(crate) fn check_command(report: &mut Report<'_>, at: &Path, argv: &[String])
         return;
     }
     for (index, argument) in argv.iter().enumerate() {
-        if redact(argument, &[]) != *argument {
-            report.error_in_secret(
+        if may_hold_secret(argument) {
+            report.hide(&at.index(index));
+            report.warn(
                 "plain_secret",
                 &at.index(index),
-                "a secret is written plainly into the configuration, and everybody on the host could read it in the list of processes",
+                "this looks like a secret, which everybody on the host could read in the list of processes",
                 "pass it in the environment, by reference; then change the secret: it was readable",
             );
         }
@@ -291,6 +302,34 @@ pub(crate) fn check_command(report: &mut Report<'_>, at: &Path, argv: &[String])
         if let Some(index) = script_index(argv) {
             check_script(report, &at.index(index), &argv[index]);
         }
+    }
+}
+
+/// A guess. The name of a variable, as in `DB_PASSWORD="$PW"`, is no secret.
+fn may_hold_secret(argument: &str) -> bool {
+    let argument = argument.replace("PGPASSWORD", "PASSWORD");
+    let masked = redact(&argument, &[]);
+    let pairs: Vec<_> = argument.bytes().zip(masked.bytes()).map(|(byte, shown)| (byte, byte != shown)).collect();
+    pairs.windows(2).any(|pair| matches!(pair, [(_, false), (first, true)] if *first != b'$'))
+}
+
+/// Returns the index of the first word that ssh hands to the remote shell. <https://man.openbsd.org/ssh>
+fn remote_command_index(argv: &[String]) -> Option<usize> {
+    const OPTIONS_WITH_VALUE: &str = "BbcDEeFIiJLlmOoPpQRSWw";
+    let mut index = 1 + argv.iter().position(|word| word.rsplit('/').next() == Some("ssh"))?;
+    let mut has_host = false;
+    loop {
+        match argv.get(index)?.strip_prefix('-') {
+            Some(letters)
+                if letters.find(|c| OPTIONS_WITH_VALUE.contains(c)).is_some_and(|at| at + 1 == letters.len()) =>
+            {
+                index += 1
+            }
+            Some(_) => {}
+            None if has_host => return Some(index),
+            None => has_host = true,
+        }
+        index += 1;
     }
 }
 
@@ -366,6 +405,27 @@ fn check_executable(report: &mut Report<'_>, at: &Path, path: &str) {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn words_after_the_host_of_ssh_are_for_a_shell() {
+        use super::*;
+        let argv = ["/usr/bin/sudo", "ssh", "-tF", "config", "-p22", "app", "banner", "text"];
+        let run: ExecRun = serde_json::from_value(serde_json::json!({ "argv": argv })).unwrap();
+        let words_with =
+            |test: &dyn Fn(&str) -> bool| Vec::from_iter((0..8).filter(|index| test(&format!("/argv/{index}"))));
+        assert_eq!(words_with(&|pointer| run.syntax(pointer) == Some(Syntax::Shell)), [6, 7]);
+        assert_eq!(words_with(&|pointer| run.is_joined_by_program(pointer)), [7]);
+        assert!(Syntax::Shell.escape("ssh app banner ", "a; b").is_err(), "two shells would read it");
+    }
+
+    #[test]
+    fn variable_is_no_secret() {
+        for argument in ["DB_PASSWORD=\"$PW\" up", "URL=postgresql://app:$PW@db/shop up", "VAULT_TOKEN=$(cat file) up"]
+        {
+            assert!(!super::may_hold_secret(argument), "{argument}");
+        }
+        assert!(super::may_hold_secret("PGPASSWORD=Zx7Qm4 psql"));
+    }
+
     #[test]
     fn finds_interpreter_script() {
         for (line, script) in [

@@ -20,6 +20,7 @@ use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::config::SecretText;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
+use crate::sdk::failure::TLS_ALERT;
 use crate::sdk::probe::causes::{CONNECTION, LOCAL, down, unknown};
 use crate::sdk::probe::manager_epoch::ManagerEpoch;
 use crate::sdk::prober::classify::ProbeError;
@@ -134,7 +135,7 @@ fn classify(failure: Failure, deadline: Instant) -> ProbeError {
     match failure.kind {
         FailureKind::Unknown if Instant::now() >= deadline => ProbeError::target(CauseKind::Timeout, failure.reason),
         // A TLS alert rejects the client's certificate.
-        FailureKind::Unknown if !failure.reason.contains("alert") => {
+        FailureKind::Unknown if failure.code.as_deref() != Some(TLS_ALERT) => {
             ProbeError::target(CauseKind::ConnectionReset, failure.reason)
         }
         FailureKind::Denied => ProbeError::local(CauseKind::LocalCredentials, failure.reason),

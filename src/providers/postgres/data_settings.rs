@@ -18,7 +18,7 @@ use crate::sdk::config::validators::{validate_at_least_one, validate_not_empty};
 use crate::sdk::config::values::secret::SecretText;
 use crate::sdk::retention::{FILE, TAKEN};
 use crate::{Output, Parameters};
-use kernel::model::{EffectKind, HumanDuration, ResourceKind, Touch};
+use kernel::model::{EffectKind, HumanDuration, ResourceKind, Touch, parse_time};
 
 /// `postgres.follow` brings the old primary back as a standby of the new one, after the failover. Done when it streams
 /// from the new primary.
@@ -338,7 +338,7 @@ impl Parameters for PostgresCompareCounts {
             report.error("bad_counts", &at.key("against"), message, fix);
         }
         let before = self.before.as_deref().unwrap_or("latest");
-        if before != "latest" && before.parse::<jiff::Timestamp>().is_err() {
+        if before != "latest" && parse_time(before).is_err() {
             let message = format!("{before:?} is not a point in time");
             report.error("bad_time", &at.key("before"), message, "write it like `2026-02-05T10:14:00Z`, or `latest`");
         }

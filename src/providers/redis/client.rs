@@ -21,6 +21,7 @@ use tokio_rustls::TlsConnector;
 use crate::sdk::clients::CONNECT_TIMEOUT;
 use crate::sdk::config::{ClientCertificate, SecretText};
 use crate::sdk::failure::{Failure, FailureKind, WriteFailure, find_cause, one_line};
+use crate::sdk::net::database_url;
 use crate::sdk::net::dial::dial;
 use crate::sdk::net::tls::{ClientSettings, TrustStore, VerifyMode};
 use crate::sdk::traits::{ActionContext, Permit};
@@ -71,6 +72,7 @@ impl Address {
     /// password.
     pub fn parse(text: &str) -> Result<Self, &'static str> {
         const SYNTAX_ERROR: &str = "is not a Redis URL; write redis://host:port or rediss://host:port";
+        let text = database_url::normalize(text)?;
         let info = text.trim().into_connection_info().map_err(|_| SYNTAX_ERROR)?;
         let endpoint = match info.addr() {
             ConnectionAddr::Tcp(host, port) => ServerEndpoint::Tcp { host: host.clone(), port: *port, tls: None },

@@ -274,7 +274,7 @@ pub(super) fn samples(text: &str, value: &Value, epoch: u64) -> Vec<JournalEntry
             rto: HumanDuration::secs(60),
         },
         JournalEntry::RunEnded { run: run(), result: RunResult::Aborted },
-        JournalEntry::Command { by: by(), command: by(), result: by() },
+        JournalEntry::Command { by: by(), command: by(), result: by(), orders: Vec::new() },
         JournalEntry::CustomersNotified {
             incident: incident(),
             stage: Stage::Resolved,
@@ -288,9 +288,10 @@ pub(super) fn samples(text: &str, value: &Value, epoch: u64) -> Vec<JournalEntry
         JournalEntry::EpochsSkipped { through: Epoch(0) },
         JournalEntry::MaintenanceStarted {
             by: by(),
+            own_only: false,
             window: from_value(json!({ "start": WallTime(1), "end": WallTime(2), "by": by() })).unwrap(),
         },
-        JournalEntry::MaintenanceEnded { by: by(), scope: MaintenanceScope::default() },
+        JournalEntry::MaintenanceEnded { by: by(), scope: MaintenanceScope::default(), own_only: false },
         JournalEntry::EventChanged { by: by(), event: incident(), change: EventChange::Acknowledged },
         JournalEntry::TokenCreated {
             by: by(),

@@ -11,10 +11,9 @@ use kernel::report::view::{IncidentView, RunView, StatusView, StepStateView};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::fleet::canary;
 use crate::fleet::process::{Failoverd, ProcessOutput, RunningProcess};
 use crate::fleet::servers::http_app::{LocalApp, MockResponse};
-use crate::fleet::{eventually, port, scratch_dir};
+use crate::fleet::{canary, eventually, port, scratch_dir};
 
 /// The binary under test.
 pub const BINARY: &str = env!("CARGO_BIN_EXE_failoverd");
@@ -329,7 +328,7 @@ webhook = {{ url = "{chat}" }}
     /// Returns the journaled commands as (user, command, result).
     pub fn commands(&self) -> Result<Vec<(String, String, String)>> {
         let commands = self.journal()?.into_iter().filter_map(|record| match record.entry {
-            JournalEntry::Command { by, command, result } => Some((by, command, result)),
+            JournalEntry::Command { by, command, result, .. } => Some((by, command, result)),
             _ => None,
         });
         Ok(commands.collect())

@@ -5,12 +5,11 @@ use clap::Args;
 use super::events::respond::{
     Approval, Selection, approve_requests, deny_events, only_shared_request, requests_to_approve,
 };
-use super::incidents::select_incident;
-use super::incidents::{fetch_incident, resolve_incident};
+use super::incidents::{fetch_incident, resolve_incident, select_incident};
 use super::step::approve_step;
 use super::watch::start_run;
 use crate::cli::context::{Context, confirm, is_interactive, now};
-use crate::cli::exit::{Failure, print_stderr};
+use crate::cli::exit::{Exit, Failure, print_stderr};
 use crate::cli::options::{RegionArgs, without_required_region};
 use crate::cli::render::operate::event::render_unready;
 use crate::cli::render::operate::impact::{format_impact, format_question};
@@ -149,9 +148,14 @@ pub(crate) async fn deny(context: &Context, incident: Option<&str>, except: &[St
     if !except.is_empty() {
         return Err(Failure::usage("--except applies to an event: name one, or add --region"));
     }
-    let incident =
-        resolve_incident(context, incident, "waits for approval", |candidate| candidate.approval.is_some()).await?;
-    context.submit(OperatorCommand::Deny { incident }).await.map(drop)
+    match resolve_incident(context, incident, "waits for approval", |candidate| candidate.approval.is_some()).await {
+        Ok(incident) => context.submit(OperatorCommand::Deny { incident }).await.map(drop),
+        // Without an outage, a command may wait for its second approver.
+        Err(failure) if failure.exit != Exit::Usage => {
+            context.submit(OperatorCommand::DenyOrders { service: None }).await.map(drop).map_err(|_| failure)
+        }
+        Err(failure) => Err(failure),
+    }
 }
 
 /// Says if the incident's plan is not ready, and if other services of its event need an approval too.

@@ -6,7 +6,7 @@ use crate::cli::context::{Context, now};
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::style::sanitize;
 use kernel::OperatorCommand;
-use kernel::model::{HumanDuration, Severity, WallTime};
+use kernel::model::{HumanDuration, Severity, WallTime, parse_time};
 
 /// `failoverd declare`.
 #[derive(Clone, Debug, Args)]
@@ -41,7 +41,7 @@ fn parse_since(text: &str) -> Result<Since, InvalidSince> {
     if let Ok(ago) = text.parse() {
         return Ok(Since::Ago(ago));
     }
-    let at: jiff::Timestamp = text.parse().map_err(|_| InvalidSince)?;
+    let at = parse_time(text).map_err(|_| InvalidSince)?;
     Ok(Since::At(WallTime(at.as_millisecond())))
 }
 

@@ -10,8 +10,7 @@ use serde_json::json;
 use super::approve::ApproveArgs;
 use super::drill::DrillArgs;
 use super::events::respond::{Selection, approve_requests, deny_events, events_to_deny, requests_to_approve};
-use super::failover::lead_without_cluster;
-use super::failover::{FailbackArgs, FailoverArgs};
+use super::failover::{FailbackArgs, FailoverArgs, lead_without_cluster};
 use super::watch::watch_runs;
 use crate::api::ClientError;
 use crate::cli::commands::setup::dry_run::DryRunner;
@@ -21,12 +20,12 @@ use crate::cli::options::{Global, RegionArgs};
 use crate::cli::render::operate::impact::format_subject;
 use crate::cli::render::style::{Tone, sanitize};
 use crate::cli::render::time::{format_span, table_time};
-use kernel::model::{RunId, RunKind, RunResult, ServiceName};
+use kernel::model::{Epoch, HumanDuration, RunId, RunKind, RunResult, ServiceName};
 use kernel::plan::home_region;
 use kernel::report::request_text::count_services;
 use kernel::report::view::{IncidentView, ScenarioView, StatusView, StepStateView};
 use kernel::wording::names::run_titles;
-use kernel::{Answer, OperatorCommand, Refusal};
+use kernel::{Answer, OperatorCommand, OrderedMove, Refusal};
 
 /// The interval at which runs are polled while other services wait for them.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -34,6 +33,12 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of requests in flight. One at a time, each would wait for an evaluation of all services.
 /// The socket allows one user 24 connections.
 const MAX_IN_FLIGHT: usize = 16;
+
+/// More runs than a daemon starts in a second.
+const RUNS_IN_A_SECOND: usize = 1_000;
+
+/// The daemon's reply to the command for one service.
+type Reply<'a> = (&'a ScenarioView, Result<Answer, ClientError>);
 
 /// A command for one service of the region.
 type ServiceCommand<'a> = (&'a ScenarioView, OperatorCommand);
@@ -86,7 +91,7 @@ pub(crate) async fn respond_for_region(
         (scenario, command)
     };
     let commands: Vec<ServiceCommand<'_>> = pending.into_iter().map(to_command).collect();
-    send_all(context, &commands).await.map(drop)
+    print_replies(context, submit_all(context, &commands).await).map(drop)
 }
 
 /// Runs `failoverd failover --region`.
@@ -107,24 +112,9 @@ pub(crate) async fn failover_region(context: &Context, args: &FailoverArgs) -> R
         confirm(&format!("Fail over {} now ({kind})?", count_services(selected.len())))?;
     }
     lead_without_cluster(context, args).await?;
-    let commands = selected.into_iter().filter_map(|scenario| {
-        let command = match &scenario.plan {
-            Some(plan) if args.graceful => OperatorCommand::Execute {
-                plan: plan.clone(),
-                parameters: Default::default(),
-                kind,
-                allow_data_loss: args.allow_data_loss,
-                incident: None,
-                anyway: false,
-            },
-            Some(_) => {
-                OperatorCommand::Failover { scenario: scenario.name.clone(), allow_data_loss: args.allow_data_loss }
-            }
-            None => return None,
-        };
-        Some((scenario, command))
-    });
-    send_in_waves(context, &commands.collect::<Vec<_>>(), args.watch).await
+    let kind = if args.graceful { OrderedMove::GracefulFailover } else { OrderedMove::Failover };
+    let order = RegionOrder { kind, allow_data_loss: args.allow_data_loss, since: view.epoch, except: &args.of.except };
+    move_in_waves(context, &selected, &order, args.watch).await
 }
 
 /// Runs `failoverd failback --region` for the services that failed over from the region.
@@ -142,10 +132,9 @@ pub(crate) async fn failback_region(context: &Context, args: &FailbackArgs) -> R
         let discard = if args.discard { ", and discard the data that only the old primaries have" } else { "" };
         confirm(&format!("Fail back {}{discard}?", names.join(", ")))?;
     }
-    let commands = selected.into_iter().map(|scenario| {
-        (scenario, OperatorCommand::Failback { scenario: scenario.name.clone(), discard: args.discard })
-    });
-    send_in_waves(context, &commands.collect::<Vec<_>>(), args.watch).await
+    let kind = if args.discard { OrderedMove::DiscardingFailback } else { OrderedMove::Failback };
+    let order = RegionOrder { kind, allow_data_loss: None, since: view.epoch, except: &args.of.except };
+    move_in_waves(context, &selected, &order, args.watch).await
 }
 
 /// Runs `failoverd drill --region`. The drills run in sequence, because only one can be active.
@@ -174,15 +163,72 @@ pub(crate) async fn drill_region(context: &Context, args: &DrillArgs) -> Result<
     Ok(())
 }
 
-/// Sends each command once the services that it depends on have recovered.
-async fn send_in_waves(context: &Context, planned: &[ServiceCommand<'_>], watch: bool) -> Result<(), Failure> {
-    let waves = dependency_waves(planned);
-    for (index, wave) in waves.iter().enumerate() {
+/// What the commands for the services of a region have in common.
+struct RegionOrder<'a> {
+    kind: OrderedMove,
+    allow_data_loss: Option<HumanDuration>,
+    since: Epoch,
+    except: &'a [String],
+}
+
+impl RegionOrder<'_> {
+    fn command_for(&self, scenario: &ScenarioView, moving: &BTreeSet<&ServiceName>) -> OperatorCommand {
+        let Self { kind, allow_data_loss, since, except } = *self;
+        let after: Vec<_> = scenario.after.iter().filter(|service| moving.contains(service)).cloned().collect();
+        match &scenario.plan {
+            // A daemon of an earlier release knows this one too.
+            Some(plan) if after.is_empty() && except.is_empty() => kind.command(&scenario.name, plan, allow_data_loss),
+            _ => {
+                let except = except.iter().map(|service| service.as_str().into()).collect();
+                OperatorCommand::MoveAfter {
+                    scenario: scenario.name.clone(),
+                    kind,
+                    allow_data_loss,
+                    after,
+                    since,
+                    except,
+                }
+            }
+        }
+    }
+}
+
+/// Hands all moves to the daemon, which starts each after those that it depends on. Then only watches: until the last
+/// wave has started, or with `watch` until it has ended.
+async fn move_in_waves(
+    context: &Context,
+    selected: &[&ScenarioView],
+    order: &RegionOrder<'_>,
+    watch: bool,
+) -> Result<(), Failure> {
+    let moving = selected.iter().filter_map(|scenario| scenario.service.as_ref()).collect();
+    let planned: Vec<_> = selected.iter().map(|scenario| (*scenario, order.command_for(scenario, &moving))).collect();
+    let waves = dependency_waves(&planned);
+    let mut replies = Vec::new();
+    for wave in &waves {
+        replies.push(submit_all(context, &wave.iter().copied().cloned().collect::<Vec<_>>()).await);
+    }
+    if waves.len() > 1 && !context.json {
+        print_stderr(
+            "The daemon has all waves, and goes on without this command. `failoverd abort --all` cancels them.\n",
+        );
+    }
+    let mut is_under_way = false;
+    for (index, mut wave) in replies.into_iter().enumerate() {
         if waves.len() > 1 && !context.json {
             eprintln!("wave {} of {}:", index + 1, waves.len());
         }
-        let commands: Vec<ServiceCommand<'_>> = wave.iter().copied().cloned().collect();
-        let runs = send_all(context, &commands).await?;
+        let are_all_started = !is_under_way || add_started_runs(context, &mut wave, order.since).await?;
+        let count = wave.len();
+        let runs = print_replies(context, wave)?;
+        if !are_all_started {
+            return Err(Failure::new(
+                Exit::Failed,
+                "stopped",
+                "not every move has started: `failoverd audit list` says why",
+            ));
+        }
+        is_under_way = runs.len() == count;
         if watch {
             watch_runs(context, runs).await?;
         } else if index + 1 < waves.len() {
@@ -192,6 +238,21 @@ async fn send_in_waves(context: &Context, planned: &[ServiceCommand<'_>], watch:
     Ok(())
 }
 
+/// Adds to each reply the run that the daemon has started for it. Returns false if one has none.
+async fn add_started_runs(context: &Context, replies: &mut [Reply<'_>], since: Epoch) -> Result<bool, Failure> {
+    // Each run takes an epoch. The status may be a second old, and so lack the runs of this wave.
+    let earlier = context.client.status().await?.epoch.0.saturating_sub(since.0);
+    let runs = context.client.newest_runs(earlier as usize + replies.len() + RUNS_IN_A_SECOND).await?;
+    let started: BTreeMap<_, _> =
+        runs.iter().filter(|run| run.epoch > since).map(|run| (&run.scenario, &run.id)).collect();
+    for (scenario, reply) in replies.iter_mut() {
+        if let (Ok(answer), Some(&run)) = (reply, started.get(&scenario.name)) {
+            *answer = Answer { text: format!("run {run} started"), run: Some(run.clone()) };
+        }
+    }
+    Ok(replies.iter().all(|(scenario, _)| started.contains_key(&scenario.name)))
+}
+
 /// Splits commands into batches that are sent concurrently. A few commands keep their order, and a service never
 /// overtakes a more severe one.
 fn batches<'a, 'b>(commands: &'b [ServiceCommand<'a>]) -> impl Iterator<Item = &'b [ServiceCommand<'a>]> {
@@ -199,37 +260,48 @@ fn batches<'a, 'b>(commands: &'b [ServiceCommand<'a>]) -> impl Iterator<Item = &
     commands.chunk_by(|(left, _), (right, _)| left.severity == right.severity).flat_map(move |equal| equal.chunks(size))
 }
 
-/// Sends the commands and prints the responses. Fails if any command was rejected.
-async fn send_all(context: &Context, commands: &[ServiceCommand<'_>]) -> Result<Vec<RunId>, Failure> {
-    let (mut runs, mut rejected, mut results) = (Vec::new(), 0, Vec::new());
+/// Sends the commands, up to the batch in which the daemon cannot be reached.
+async fn submit_all<'a>(context: &Context, commands: &[ServiceCommand<'a>]) -> Vec<Reply<'a>> {
+    let mut replies = Vec::new();
     for batch in batches(commands) {
         let responses = join_all(batch.iter().map(|(_, command)| context.client.submit(command))).await;
-        // The rest of the batch has been sent too, so its responses are printed before an error ends the command.
-        let mut failure = None;
-        for ((scenario, _), response) in batch.iter().zip(responses) {
-            let (label, scenario) = (scenario.label(), scenario.name.as_str());
-            let (text, line) = match response {
-                Ok(Answer { text, run }) => {
-                    let line = json!({ "scenario": scenario, "text": text, "run": run });
-                    runs.extend(run);
-                    (text, line)
-                }
-                Err(ClientError::Refused(Refusal { code, message })) => {
-                    rejected += 1;
-                    (format!("REFUSED: {message}"), json!({ "scenario": scenario, "code": code, "message": message }))
-                }
-                Err(error) => {
-                    failure.get_or_insert(error);
-                    continue;
-                }
-            };
-            if !context.json {
-                print(&format!("{}: {}\n", sanitize(label), kernel::model::text::escape_lines(&text)))?;
-            }
-            results.push(line);
+        let is_answered = responses.iter().all(|response| matches!(response, Ok(_) | Err(ClientError::Refused(_))));
+        replies.extend(batch.iter().map(|(scenario, _)| *scenario).zip(responses));
+        if !is_answered {
+            break;
         }
-        failure.map_or(Ok(()), Err)?;
     }
+    replies
+}
+
+/// Prints the replies, and returns their runs. Fails if any command was rejected.
+fn print_replies(context: &Context, replies: Vec<Reply<'_>>) -> Result<Vec<RunId>, Failure> {
+    let (mut runs, mut rejected, mut results) = (Vec::new(), 0, Vec::new());
+    // The rest of a batch has been sent too, so its responses are printed before an error ends the command.
+    let mut failure = None;
+    for (scenario, response) in replies {
+        let (label, scenario) = (scenario.label(), scenario.name.as_str());
+        let (text, line) = match response {
+            Ok(Answer { text, run }) => {
+                let line = json!({ "scenario": scenario, "text": text, "run": run });
+                runs.extend(run);
+                (text, line)
+            }
+            Err(ClientError::Refused(Refusal { code, message })) => {
+                rejected += 1;
+                (format!("REFUSED: {message}"), json!({ "scenario": scenario, "code": code, "message": message }))
+            }
+            Err(error) => {
+                failure.get_or_insert(error);
+                continue;
+            }
+        };
+        if !context.json {
+            print(&format!("{}: {}\n", sanitize(label), kernel::model::text::escape_lines(&text)))?;
+        }
+        results.push(line);
+    }
+    failure.map_or(Ok(()), Err)?;
     if context.json {
         print_json(&results)?;
     }
@@ -249,8 +321,7 @@ async fn wait_for_run(context: &Context, id: &RunId) -> Result<(), Failure> {
             (Some(RunResult::Done), _) => return Ok(()),
             (Some(result), _) => format!("run {id} was {result}: the services after it were not started"),
             (None, Some(step)) => format!(
-                "step {} of run {id} is stopped and needs you ({}): the services after it were not started. \
-                 Repeat the command once it is done",
+                "step {} of run {id} is stopped and needs you ({}): the services after it were not started yet",
                 step.name,
                 sanitize(&step.detail)
             ),

@@ -7,6 +7,7 @@ use super::service::Service;
 use crate::config::raw::declaration::RECORD_KINDS;
 use providers::sdk::config::SecretText;
 use providers::sdk::config::diagnostics::report::Report;
+use providers::sdk::net::database_url;
 use providers::sdk::part::Tier;
 
 /// Words in the first label of a name that people give to databases.
@@ -91,5 +92,5 @@ fn host(url: &Value, secrets: Secrets) -> Option<String> {
         reference if secrets == Secrets::Read => reference.read().ok()?,
         SecretText::Reference(_) => return None,
     };
-    Some(url::Url::parse(&url).ok()?.host_str()?.to_lowercase())
+    Some(url::Url::parse(&database_url::normalize(&url).ok()?).ok()?.host_str()?.to_lowercase())
 }

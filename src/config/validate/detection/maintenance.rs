@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use crate::config::raw::{File, MaintenanceTable};
 use kernel::model::{
-    MAX_MAINTENANCE, MaintenanceScope, MaintenanceStart, PlannedMaintenance, ScenarioSettings, Schedule, WallTime, text,
+    MAX_MAINTENANCE, MaintenanceScope, MaintenanceStart, PlannedMaintenance, ScenarioSettings, Schedule, WallTime,
+    parse_time, text,
 };
 use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::path::Path;
@@ -57,7 +58,7 @@ pub(crate) fn validate(
 fn parse_start(report: &mut Report<'_>, at: &Path, table: &MaintenanceTable) -> Option<MaintenanceStart> {
     validate_exactly_one(report, at, &[("start", table.start.is_some()), ("schedule", table.schedule.is_some())]);
     if let Some(text) = &table.start {
-        let start = text.parse::<jiff::Timestamp>().ok();
+        let start = parse_time(text).ok();
         if start.is_none() {
             let message = format!("`{text}` is not a time with an offset");
             report.error("bad_value", &at.key("start"), message, "write it like \"2027-01-09T02:00:00Z\"");

@@ -143,7 +143,15 @@ impl StepBuilder<'_, '_> {
         }
         validate_interpolation(report, at, &action, references);
         let result = action.to_spec().and_then(|mut spec| {
-            restore(&mut spec, references, |pointer| action.syntax_at(pointer))?;
+            let mut references = references.to_vec();
+            for item in &mut references {
+                if action.parameters().is_joined_by_program(&item.pointer)
+                    && !matches!(item.reference, Reference::Join(_))
+                {
+                    item.reference = Reference::Join(vec![item.reference.to_value()]);
+                }
+            }
+            restore(&mut spec, &references, |pointer| action.syntax_at(pointer))?;
             Ok(spec)
         });
         match result {

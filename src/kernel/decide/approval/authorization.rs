@@ -9,11 +9,10 @@ use crate::event::permissions::join_names;
 use crate::journal::events::MAX_IDLE;
 use crate::journal::state::incident::{ApprovalResponse, Incident};
 use crate::model::access::display_name;
+use crate::model::response::order::APPROVAL_TTL;
 use crate::model::{HumanDuration, LossShown, Now, ScenarioSettings};
 use crate::wording::approval::PartialApproval;
 
-/// An approval that has not led to a run expires after this time.
-pub(crate) const APPROVAL_TTL: Duration = Duration::from_secs(600);
 /// An approval of an event expires after this time even if runs are in progress, unless the service's RTO is longer.
 const MAX_EVENT_APPROVAL_AGE: Duration = Duration::from_secs(3600);
 

@@ -2,7 +2,7 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::placement::observe::fault::lossless_plan;
-use crate::model::{EffectKind, HumanDuration, Now, ScenarioSettings, Step};
+use crate::model::{AdjustmentKind, EffectKind, HumanDuration, Now, ScenarioSettings, Step};
 use crate::report::view::Impact;
 use crate::wording::approval::Change;
 
@@ -21,11 +21,11 @@ pub(crate) fn impact(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) 
     };
     let actions = plan.steps.iter().filter_map(|step| step.work.action());
     let promotions = actions.filter(|spec| spec.effect == EffectKind::Promote);
-    let mut changes: Vec<Change<'_>> = plan.steps.iter().filter_map(change_of).collect();
+    let mut changes: Vec<String> = plan.steps.iter().filter_map(change_of).collect();
     if changes.len() > MAX_CHANGES {
         let count = changes.split_off(MAX_CHANGES).len();
         let plan = scenario.declared_direction().map_or(plan.name.as_str(), |_| scenario.label());
-        changes.push(Change::Omitted { count, plan });
+        changes.push(Change::Omitted { count, plan }.to_string());
     }
     let point = plan.point_of_no_return.as_ref().and_then(|step| plan.step(step));
     Impact {
@@ -33,21 +33,26 @@ pub(crate) fn impact(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) 
         loss_grows: loss.zip(scenario.rpo).is_some_and(|(loss, rpo)| loss > rpo)
             && inputs.monitor.is_loss_growing(scenario, now.mono),
         promotes: promotions.map(|spec| spec.target.clone()).collect(),
-        changes: changes.iter().map(ToString::to_string).collect(),
-        irreversible: point.map(|step| change_of(step).unwrap_or(Change::Step(&step.name)).to_string()),
+        changes,
+        irreversible: point.map(|step| change_of(step).unwrap_or_else(|| Change::Step(&step.name).to_string())),
     }
 }
 
 /// Returns `None` for a step that only checks, waits or notifies.
-fn change_of(step: &Step) -> Option<Change<'_>> {
-    let spec = step.work.action()?;
-    let target = &spec.target;
-    match spec.effect {
-        EffectKind::Fence => Some(Change::Fence { target }),
-        EffectKind::Promote => Some(Change::Promote { target }),
-        EffectKind::Scale => Some(Change::Scale { target }),
-        EffectKind::Route => Some(Change::Route { target }),
-        EffectKind::Call => Some(Change::Call { step: &step.name, target }),
-        EffectKind::Verify | EffectKind::Notify => None,
-    }
+fn change_of(step: &Step) -> Option<String> {
+    let (spec, program) = (step.work.action()?, step.program_label());
+    let target = program.as_ref().unwrap_or(&spec.target);
+    let change = match spec.effect {
+        EffectKind::Fence => Change::Fence { target },
+        EffectKind::Promote => Change::Promote { target },
+        EffectKind::Scale => match step.terms.adjustment().map(|adjustment| adjustment.change) {
+            Some(AdjustmentKind::Grow | AdjustmentKind::Start) if program.is_some() => Change::Start { target },
+            Some(_) if program.is_some() => Change::Stop { target },
+            _ => Change::Scale { target },
+        },
+        EffectKind::Route => Change::Route { target },
+        EffectKind::Call => Change::Call { step: &step.name, target },
+        EffectKind::Verify | EffectKind::Notify => return None,
+    };
+    Some(change.to_string())
 }

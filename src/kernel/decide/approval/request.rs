@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
-use crate::decide::approval::authorization::{APPROVAL_TTL, valid_approvals};
+use crate::decide::approval::authorization::valid_approvals;
 use crate::decide::approval::event::{Candidate, event_requests};
 use crate::decide::approval::pending::{DueRequest, Occasion};
 use crate::decide::approval::prompt::{format_approval_request, no_quorum_reason, plan_name, stakes};
@@ -17,6 +17,7 @@ use crate::journal::queries::has_approval_request;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
 use crate::model::indexes::ScenarioIndex;
+use crate::model::response::order::APPROVAL_TTL;
 use crate::model::{
     ApprovalScope, EventChange, Importance, IncidentId, JournalEntry, Mode, NoticeKind, Now, PlanHash, RequestReason,
     ScenarioSettings, WallTime,

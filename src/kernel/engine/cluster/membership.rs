@@ -144,7 +144,7 @@ impl Engine {
         let result = RecordText::LeadsWithoutCluster { member: &self.settings.name }.to_string();
         let subject = DaemonFact::LeadsAlone { member: &self.settings.name, by: &by }.subject();
         let command = serde_json::to_string(&OperatorCommand::LeadWithoutCluster).unwrap_or_default();
-        nothing_depends_on(self.commit(now, JournalEntry::Command { by, command, result }));
+        nothing_depends_on(self.commit(now, JournalEntry::Command { by, command, result, orders: Vec::new() }));
         self.notify_alert(now, NoticeKind::Daemon, Importance::Page, Alert::firing(AlertCause::Standalone), subject);
     }
 }

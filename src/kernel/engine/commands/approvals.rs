@@ -1,5 +1,6 @@
 //! Records approvals and denials of an incident's approval request.
 
+use crate::engine::commands::access::orders::cancel_orders;
 use crate::engine::commands::incidents::acknowledge;
 use crate::engine::commands::lookup::{require_open, require_scenario};
 use crate::event::Refusal;
@@ -46,6 +47,9 @@ pub(crate) fn record_response(
             predicted: cx.monitor.current_loss(&scenario, now.mono),
         },
     )?;
+    if !response.approved {
+        cancel_orders(cx, now, Some(&scenario.service));
+    }
     acknowledge(cx, now, by, std::slice::from_ref(id), id.as_str())?;
     Ok(scenario)
 }

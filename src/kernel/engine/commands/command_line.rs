@@ -1,8 +1,8 @@
 //! Formats a command as a command line for a second approver to repeat.
 
-use crate::event::OperatorCommand;
-use crate::model::Settings;
-use crate::model::{HumanDuration, Mode, RunKind};
+use crate::event::{OperatorCommand, OrderedMove};
+use crate::model::{HumanDuration, Mode, RunKind, Settings};
+use crate::plan::home_region;
 
 /// Returns the full command line if the command can need several approvers, and otherwise only its name.
 pub(crate) fn to_command_line(settings: &Settings, command: &OperatorCommand) -> String {
@@ -21,7 +21,7 @@ pub(crate) fn to_command_line(settings: &Settings, command: &OperatorCommand) ->
         }
         OperatorCommand::Switchover { service, region, except, to } => {
             let service = service.iter().map(|service| format!(" {service}"));
-            let flags = region.iter().map(|region| format!(" --region {region}"));
+            let flags = region.iter().map(|region| format!(" --from {region}"));
             let flags = flags.chain(except.iter().map(|service| format!(" --except {service}")));
             let flags = flags.chain(to.iter().map(|region| format!(" --to {region}")));
             format!("failoverd switchover{}", service.chain(flags).collect::<String>())
@@ -44,6 +44,18 @@ pub(crate) fn to_command_line(settings: &Settings, command: &OperatorCommand) ->
                 loss(allow_data_loss)
             )
         }
+        OperatorCommand::MoveAfter { scenario, kind, allow_data_loss, except, .. } => {
+            let region = settings.scenario(scenario).and_then(|scenario| home_region(settings, scenario));
+            let words = match kind {
+                OrderedMove::Failover => "failover --from",
+                OrderedMove::GracefulFailover => "failover --graceful --from",
+                OrderedMove::Failback => "failback --to",
+                OrderedMove::DiscardingFailback => "failback --discard --to",
+            };
+            let except: String = except.iter().map(|service| format!(" --except {service}")).collect();
+            format!("failoverd {words} {}{except}{}", region.unwrap_or_else(|| "REGION".into()), loss(allow_data_loss))
+        }
+        OperatorCommand::StepApprove { run: Some(run), step } => format!("failoverd step approve {step} --run {run}"),
         OperatorCommand::LeadWithoutCluster => "failoverd failover SCENARIO --without-cluster".to_owned(),
         OperatorCommand::Mode { mode } => {
             format!("failoverd mode {}", mode.as_ref().map_or_else(|| "config".to_owned(), Mode::to_string))

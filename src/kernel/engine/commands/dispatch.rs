@@ -1,7 +1,8 @@
 //! Validates, records and executes operator commands, or refuses them with a reason.
 
-use crate::decide::approval::authorization::partial_approval;
+use crate::decide::approval::authorization::{current_authorization, partial_approval};
 use crate::engine::Engine;
+use crate::engine::commands::access::orders::deny_orders;
 use crate::engine::commands::access::permissions::{authorize, set_mode};
 use crate::engine::commands::access::tokens::{TokenRequest, create_token, revoke_token, sign_out};
 use crate::engine::commands::approvals::{Response, record_response};
@@ -14,14 +15,17 @@ use crate::engine::commands::lookup::{require_scenario, require_step};
 use crate::engine::commands::maintenance::{end_maintenance, resume_everything, start_maintenance};
 use crate::engine::commands::manual_run::{execute, fail_over, start_manual_drill};
 use crate::engine::commands::many_runs::{StepAction, handle_steps, resume_runs};
+use crate::engine::commands::moves::lookup::{FailoverTarget, require_failover_target};
 use crate::engine::commands::moves::reprotect::reprotect;
 use crate::engine::commands::moves::switchover::switch_over;
+use crate::engine::commands::queue::{Enqueued, Turn, enqueue, page_cancelled, turn};
 use crate::engine::commands::runs::{abort, abort_all, pause, pause_run, resume, resume_run};
 use crate::engine::commands::steps::{overrule_guard, step_approve, step_done, step_retry, step_retry_all, step_skip};
 use crate::event::permissions::{Authorized, Caller};
 use crate::event::{Answer, OperatorCommand, Refusal};
 use crate::journal::writer::Origin;
-use crate::model::{Epoch, IncidentId, JournalEntry, Now, PlanHash};
+use crate::model::response::order::OrderChange;
+use crate::model::{Epoch, IncidentId, JournalEntry, Now, PlanHash, ScenarioName};
 use crate::notify::context::Emitter;
 use crate::wording::commands::{AccessAnswer, ApprovalAnswer, ApprovalRefusal, DaemonAnswer};
 use crate::wording::views::RecordText;
@@ -80,14 +84,52 @@ impl Engine {
             OperatorCommand::ResumeRuns { runs } => {
                 serde_json::json!({ "command": command.name(), "runs": runs.len() }).to_string()
             }
-            _ => serde_json::to_string(&command).unwrap_or_default(),
+            _ => command.to_json(),
         };
+        self.record_command(now, caller.by, text, |engine| {
+            match authorize(&mut engine.run_context(), now, caller, &command)? {
+                Ok(allowed) => dispatch(engine, now, allowed, command),
+                Err(pending) => Ok(pending),
+            }
+        })
+    }
+
+    /// Starts or cancels the queued moves whose turn has come. Returns true if there were any.
+    pub(crate) fn run_queued_moves(&mut self, now: Now) -> bool {
+        if self.status.doubt().is_some() || self.status.is_shutting_down() {
+            return false;
+        }
+        let services: Vec<_> = self.journal.orders(&self.status).queue.keys().cloned().collect();
+        let mut has_changed = false;
+        for service in services {
+            let cx = self.run_context();
+            let Some(queued) = cx.journal.orders(cx.status).queue.get(&service) else { continue };
+            let Some(turn) = turn(&cx, now, &service, queued) else { continue };
+            let queued = queued.clone();
+            self.journal.change_orders(&self.status, now, OrderChange::Dequeued { service: service.clone() });
+            let reply = self.record_command(now, &queued.by, queued.command.clone(), |engine| match turn {
+                Turn::Start(command) => engine.dispatch_command(now, Authorized::by_approvers_of(&queued), command),
+                Turn::Overtaken(answer) => Ok(answer),
+                Turn::Cancel(refusal) => Err(refusal),
+            });
+            if let Err(refusal) = reply {
+                page_cancelled(&mut self.run_context(), now, &service, &queued, &refusal);
+            }
+            has_changed = true;
+        }
+        has_changed
+    }
+
+    /// Executes a command whose JSON is `text`, and records it with its result.
+    fn record_command(
+        &mut self,
+        now: Now,
+        by: &str,
+        text: String,
+        execute: impl FnOnce(&mut Self) -> Result<Answer, Refusal>,
+    ) -> Result<Answer, Refusal> {
         self.journal.replace_origin(Origin::Command { refusal: None });
-        let reply = match authorize(&mut self.run_context(), now, caller, &command) {
-            Ok(Ok(allowed)) => dispatch(self, now, allowed, command),
-            Ok(Err(pending)) => Ok(pending),
-            Err(refusal) => Err(refusal),
-        };
+        let reply = execute(self);
         let reply = match self.journal.replace_origin(Origin::Engine) {
             Origin::Command { refusal: Some(refusal) } => Err(refusal),
             _ => reply,
@@ -96,7 +138,8 @@ impl Engine {
             Ok(answer) => answer.text.clone(),
             Err(refusal) => RecordText::CommandRefused { refusal }.to_string(),
         };
-        self.commit_or_refuse(now, JournalEntry::Command { by: caller.by.to_owned(), command: text, result })?;
+        let orders = self.journal.take_order_changes();
+        self.commit_or_refuse(now, JournalEntry::Command { by: by.to_owned(), command: text, result, orders })?;
         reply
     }
 
@@ -153,7 +196,15 @@ impl Engine {
                 handle_steps(&mut self.run_context(), now, by, StepAction::Approve, &steps)
             }
             OperatorCommand::ResumeRuns { runs } => resume_runs(&mut self.run_context(), now, by, &runs),
-            OperatorCommand::Failover { .. } => fail_over(&mut self.run_context(), now, by, &command),
+            OperatorCommand::DenyOrders { service } => deny_orders(&mut self.run_context(), now, service.as_ref()),
+            OperatorCommand::MoveAfter { .. } => match enqueue(&mut self.run_context(), now, by, &command)? {
+                Enqueued::Now(command) => self.dispatch_command(now, by, command),
+                Enqueued::Later(answer) => Ok(answer),
+            },
+            OperatorCommand::Failover { scenario, .. } => {
+                let answer = fail_over(&mut self.run_context(), now, by, &command)?;
+                Ok(if answer.run.is_none() { self.start_if_approved(now, &scenario).unwrap_or(answer) } else { answer })
+            }
             OperatorCommand::Failback { scenario, .. } => {
                 let scenario = require_scenario(&self.settings, &scenario)?;
                 fail_back(&mut self.run_context(), now, by, &scenario, &command)
@@ -199,6 +250,20 @@ impl Engine {
                 step_done(&mut self.run_context(), now, by, run, &step, note.as_deref())
             }
         }
+    }
+
+    /// An order that lacks approvers may have been the last approval that the outage needed.
+    fn start_if_approved(&mut self, now: Now, name: &ScenarioName) -> Option<Answer> {
+        let FailoverTarget::Scenario(scenario) = require_failover_target(&self.settings, self.inputs(), name).ok()?
+        else {
+            return None;
+        };
+        let incident = self.journal.ledger().open_incident(&scenario.name)?;
+        current_authorization(self.inputs(), now, scenario, incident)?;
+        let id = incident.id.clone();
+        self.evaluate_within_command(now);
+        let run = &self.journal.ledger().runs_of(&id).find(|run| run.ended.is_none())?.id;
+        Some(Answer::for_run(ApprovalAnswer::RunStarted { run }, run))
     }
 
     pub(crate) fn respond(

@@ -13,6 +13,7 @@ use crate::decide::approval::request::{ask_further_approvers, early_request};
 use crate::decide::context::Inputs;
 use crate::engine::commands::approvals::{Response, record_response, validate_response};
 use crate::engine::commands::incidents::acknowledge;
+use crate::engine::commands::selection::require_whole_unit;
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, OperatorCommand, Refusal};
 use crate::journal::lookup::Group;
@@ -152,6 +153,9 @@ pub(crate) fn approve_event(
     let denied_by =
         denied.and_then(|candidate| candidate.incident.answered.as_ref()).map(|denial| display_name(&denial.by));
     covered.retain(|candidate| is_covered(candidate.state, *overrule_denial));
+    for candidate in &covered {
+        require_whole_unit(inputs, &candidate.scenario.service, except.iter().copied())?;
+    }
     let responses = covered.iter().filter_map(|candidate| {
         // An allowance applies only where it is needed now, so that it does not raise the RPO of the other services.
         let allowed = match candidate.loss {
@@ -197,6 +201,9 @@ pub(crate) fn deny_event(
     let mut covered = candidates(inputs, now, &event);
     covered
         .retain(|candidate| candidate.state != ApprovalState::Denied && !except.contains(&candidate.scenario.service));
+    for candidate in &covered {
+        require_whole_unit(inputs, &candidate.scenario.service, except.iter().copied())?;
+    }
     let responses: Vec<ServiceResponse> =
         covered.iter().map(|candidate| ServiceResponse::new(inputs, now, candidate, None)).collect();
     if responses.is_empty() {

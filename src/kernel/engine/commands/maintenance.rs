@@ -1,12 +1,12 @@
 //! The commands that start and end maintenance windows.
 
-use crate::decide::context::Inputs;
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, OperatorCommand, Refusal};
 use crate::journal::state::ledger::Ledger;
-use crate::model::access::is_same_person;
+use crate::model::access::{Role, is_same_person};
 use crate::model::{
-    HumanDuration, JournalEntry, MAX_MAINTENANCE, MaintenanceScope, MaintenanceWindow, Now, Settings, text,
+    HumanDuration, JournalEntry, JournalFormat, MAX_MAINTENANCE, MaintenanceScope, MaintenanceWindow, Now, Settings,
+    text,
 };
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
@@ -40,7 +40,10 @@ pub(crate) fn start_maintenance(
         MaintenanceWindow { scope, start: now.wall, end: now.wall + duration.get(), by: by.to_string(), reason };
     let active = cx.journal.ledger().active_runs().find(|run| window.scope.has_service(&run.service));
     let answer = Answer::new(MaintenanceAnswer::Started { window: &window, active_run: active.map(|run| &run.id) });
-    cx.commit_or_refuse(now, JournalEntry::MaintenanceStarted { by: by.name().to_owned(), window })?;
+    cx.commit_or_refuse(
+        now,
+        JournalEntry::MaintenanceStarted { by: by.name().to_owned(), window, own_only: is_own_only(by) },
+    )?;
     Ok(answer)
 }
 
@@ -50,14 +53,18 @@ pub(crate) fn end_maintenance(
     by: Authorized<'_>,
     scope: MaintenanceScope,
 ) -> Result<Answer, Refusal> {
-    let (ended, others): (Vec<_>, Vec<_>) = open_windows(cx.settings, cx.journal.ledger(), now)
-        .into_iter()
-        .partition(|window| window.scope.is_within(&scope));
+    let (ended, others): (Vec<_>, Vec<_>) =
+        open_windows(cx.settings, cx.journal.ledger(), now).into_iter().partition(|window| {
+            window.scope.is_within(&scope) && (!is_own_only(by) || is_same_person(&window.by, by.identity()))
+        });
     if ended.is_empty() {
         return Err(Refusal::new(MaintenanceRefusal::NoWindow { scope: &scope, open: &others }));
     }
     let answer = Answer::new(MaintenanceAnswer::Ended { scope: &scope, open: &others });
-    cx.commit_or_refuse(now, JournalEntry::MaintenanceEnded { by: by.name().to_owned(), scope })?;
+    cx.commit_or_refuse(
+        now,
+        JournalEntry::MaintenanceEnded { by: by.name().to_owned(), scope, own_only: is_own_only(by) },
+    )?;
     Ok(answer)
 }
 
@@ -75,23 +82,31 @@ pub(crate) fn resume_everything(
     }
 }
 
-/// Returns an open window that somebody else set, and that the command would end or shorten.
+/// Only an approver replaces or ends the windows of other people.
+fn is_own_only(by: Authorized<'_>) -> bool {
+    by.role() < Role::Approver
+}
+
+/// Returns an open window that somebody else set, and that the command is meant to end or shorten.
 pub(crate) fn shortened_window(
-    inputs: Inputs<'_>,
+    cx: &RunContext<'_>,
     now: Now,
     by: &str,
     command: &OperatorCommand,
 ) -> Option<MaintenanceWindow> {
-    let is_shortened = |window: &MaintenanceWindow| match command {
+    // The earlier formats keep one window for each scope.
+    let keeps_others = cx.journal.format(cx.status) == JournalFormat::Typed;
+    let is_shortened = |window: &&MaintenanceWindow| match command {
         OperatorCommand::Resume => window.scope.is_everything(),
         OperatorCommand::EndMaintenance { scope } => window.scope.is_within(scope),
         OperatorCommand::StartMaintenance { scope, duration, .. } => {
-            window.scope == *scope && now.wall + duration.get() < window.end
+            window.scope == *scope && (now.wall + duration.get() < window.end || !keeps_others)
         }
         _ => false,
     };
-    let mut windows = inputs.notifier.maintenance.windows().iter();
-    windows.find(|window| is_shortened(window) && !is_same_person(&window.by, by)).cloned()
+    let shortened = cx.notifier.maintenance.windows().iter().filter(is_shortened);
+    let (own, others): (Vec<_>, Vec<_>) = shortened.partition(|window| is_same_person(&window.by, by));
+    if keeps_others && !own.is_empty() { None } else { others.into_iter().next().cloned() }
 }
 
 fn open_windows(settings: &Settings, ledger: &Ledger, now: Now) -> Vec<MaintenanceWindow> {

@@ -7,7 +7,7 @@ use crate::decide::regions::parts::{leave_out, without};
 use crate::decide::regions::stored::Direction;
 use crate::decide::regions::target::take_over_incident;
 use crate::engine::cluster::standalone::standalone_incident;
-use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change};
+use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change, with_smaller_loss};
 use crate::engine::commands::failback::start_failback;
 use crate::engine::commands::lookup::{require_open_for_scenario, require_plan};
 use crate::engine::commands::moves::lookup::{
@@ -159,7 +159,14 @@ fn start_manual_run(
         _ => reason.into(),
     })?;
     refuse_last_fence(cx.inputs(), now, &scenario.service, &plan.name)?;
-    let by = match collect_approval(cx, now, by, &plan_change(cx.decider, cx.runs, scenario, &plan), command)? {
+    let change = plan_change(cx.decider, cx.runs, scenario, &plan);
+    if let Some(agreed) = with_smaller_loss(cx, now, by, &change, command) {
+        let again = if matches!(agreed, OperatorCommand::Failover { .. }) { fail_over } else { execute };
+        if let Ok(answer) = again(cx, now, by, &agreed) {
+            return Ok(answer);
+        }
+    }
+    let by = match collect_approval(cx, now, by, &change, command)? {
         Ok(approvers) => approvers.into_names(),
         Err(pending) => return Ok(pending),
     };

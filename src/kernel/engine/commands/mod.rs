@@ -14,5 +14,7 @@ pub(crate) mod maintenance;
 pub(crate) mod manual_run;
 pub(crate) mod many_runs;
 pub(crate) mod moves;
+mod queue;
 pub(crate) mod runs;
+mod selection;
 pub(crate) mod steps;

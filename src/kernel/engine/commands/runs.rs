@@ -6,6 +6,7 @@ use crate::decide::placement::member::{ACTIVE, Database, MoveStage, Pace, Writes
 use crate::decide::placement::observe::assess;
 use crate::decide::regions::stored::{Direction, is_standby_run, store_pending};
 use crate::decide::sizes::differences::remove_difference;
+use crate::engine::commands::access::orders::cancel_orders;
 use crate::engine::commands::lookup::require_active_run;
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Refusal};
@@ -90,7 +91,7 @@ fn restart_timeouts(now: Now, run: &RunLedger, driver: &mut Driver) {
 /// Aborts each run independently, so that one past its point of no return does not block the others.
 pub(crate) fn abort_all(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>) -> Result<Answer, Refusal> {
     let run_ids: Vec<RunId> = cx.journal.ledger().active_runs().map(|run| run.id.clone()).collect();
-    let cancelled = cancel_requests(cx, now);
+    let cancelled = cancel_requests(cx, now) + cancel_orders(cx, now, None);
     let aborted = for_each_run(run_ids, LookupRefusal::NoActiveRun, |run| abort(cx, now, by, Some(run)));
     if cancelled == 0 {
         return aborted;

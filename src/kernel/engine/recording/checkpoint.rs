@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::decide::approval::pending::PendingCommand;
 use crate::decide::downtime::Downtime;
 use crate::decide::state::{ReportedConflict, ScenarioState};
 use crate::detect::detector::Detector;
@@ -17,6 +16,7 @@ use crate::engine::cluster::visibility::Visibility;
 use crate::engine::dependencies::Scope;
 use crate::journal::state::ledger::IllegalRecord;
 use crate::journal::times::MonotonicTimes;
+use crate::model::response::order::Orders;
 use crate::model::{
     IncidentId, JournalFormat, JournalRecord, Membership, MonoTime, Now, ProbeName, Settings, Truth, VantageId,
 };
@@ -83,10 +83,8 @@ struct VolatileState {
     reminders: Reminders,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     hanging_commits: BTreeMap<ProbeName, HangingCommits>,
-    #[serde(rename = "wanted")]
-    pending_approval: Option<PendingCommand>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    more_pending_approvals: Vec<PendingCommand>,
+    #[serde(default, skip_serializing_if = "Orders::is_empty")]
+    unrecorded_orders: Orders,
     #[serde(rename = "telling")]
     notification_schedule: NotificationSchedule,
     #[serde(rename = "drill_clock")]
@@ -266,8 +264,7 @@ impl Engine {
             shutting_down: self.status.is_shutting_down(),
             reminders: self.notifier.reminders().clone(),
             hanging_commits: self.notifier.hanging_commits.clone(),
-            pending_approval: decider.pending_commands().first().cloned(),
-            more_pending_approvals: decider.pending_commands().iter().skip(1).cloned().collect(),
+            unrecorded_orders: self.journal.unrecorded_orders.clone(),
             notification_schedule: self.notifier.schedule().clone(),
             drill_schedule: runs.drill_schedule,
             budgets: runs.budgets,
@@ -308,8 +305,8 @@ impl Engine {
         engine.status.set_readable_format(newest_format);
         let Some(saved) = checkpoint.volatile else { return Ok(engine) };
         let (states, notices) = saved.scenarios.into_iter().map(ScenarioSnapshot::into_parts).unzip();
-        let pending = saved.pending_approval.into_iter().chain(saved.more_pending_approvals).collect();
-        engine.decider.restore(states, saved.orphans, pending);
+        engine.journal.unrecorded_orders = saved.unrecorded_orders;
+        engine.decider.restore(states, saved.orphans);
         engine.notifier.restore(notices, saved.reminders, saved.notification_schedule);
         engine.notifier.hanging_commits = saved.hanging_commits;
         let monitor = &mut engine.monitor;

@@ -4,7 +4,6 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::budgets::observed_budgets;
-use crate::decide::approval::authorization::APPROVAL_TTL;
 use crate::decide::location::moved_services;
 use crate::decide::new_side::is_dormant;
 use crate::decide::placement::advice::choice_views;
@@ -12,6 +11,7 @@ use crate::decide::policy::daemon_mode;
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::detect::voting::verdict::ProbeStatus;
 use crate::engine::Engine;
+use crate::engine::commands::access::orders::{OpenOrder, valid_approvals_of};
 use crate::engine::commands::moves::lookup::{FailoverTarget, needs_recovery, require_failover_target};
 use crate::engine::commands::moves::switchover::choose_switchover;
 use crate::engine::views::alerts::{open_alerts, restate_alerts};
@@ -263,13 +263,24 @@ impl Engine {
         has_approval_request(&self.settings, self.journal.ledger(), incident) && incident.answered.is_none()
     }
 
+    /// Returns the commands that wait for another approver.
+    #[doc(hidden)]
+    pub fn open_orders(&self, now: Now) -> Vec<OpenOrder> {
+        self.journal
+            .orders(&self.status)
+            .open
+            .values()
+            .filter_map(|order| OpenOrder::new(self.inputs(), now, order))
+            .collect()
+    }
+
     /// True if a command waits for another approver.
     pub fn awaits_second_approver(&self, now: Now) -> bool {
-        self.decider
-            .pending_commands()
-            .iter()
-            .flat_map(|pending| &pending.by)
-            .any(|(_, at)| now.mono.since(*at) <= APPROVAL_TTL)
+        self.journal
+            .orders(&self.status)
+            .open
+            .values()
+            .any(|order| !valid_approvals_of(self.inputs(), now, order).is_empty())
     }
 }
 

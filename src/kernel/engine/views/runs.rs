@@ -87,7 +87,9 @@ fn step_view(ledger: &Ledger, driver: Option<&Driver>, now: Now, run: &RunLedger
         None => detail,
     };
     let target = match &step.work {
-        Work::Action(spec) => run.resolved_target(spec).unwrap_or_else(|_| spec.target.clone()),
+        Work::Action(spec) => {
+            step.program_label().or_else(|| run.resolved_target(spec).ok()).unwrap_or_else(|| spec.target.clone())
+        }
         Work::Wait { duration } => duration.to_string(),
         // Outputs of unfinished steps are not available yet.
         Work::Approval { message } | Work::Task { message, .. } => {

@@ -23,6 +23,7 @@ use crate::model::indexes::ScenarioIndex;
 use crate::model::response::guard_name::GuardName;
 use crate::model::{HumanDuration, Now, OnNoAnswer, ScenarioSettings};
 use crate::report::view::{ChoiceView, GuardView, ScenarioView};
+use crate::wording::names::moves_together;
 use crate::wording::views::{GuardDetail, NothingToCheck};
 
 pub(crate) fn scenario_view(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Evaluated {
@@ -43,6 +44,10 @@ pub(crate) fn scenario_view(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) 
         stakes.push(ScenarioView::LOSS_GROWS.to_owned());
     }
     if scenario.regions.is_some() {
+        let unit = inputs.decider.units().group_of(&scenario.service);
+        if unit.len() > 1 {
+            stakes.push(moves_together(unit));
+        }
         let choices = choice_views(inputs, now, &scenario.service);
         stakes.extend(choices.into_iter().map(|choice| format!("{}{}", ChoiceView::LABEL, choice.sentence)));
     }

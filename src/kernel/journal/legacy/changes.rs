@@ -121,8 +121,8 @@ pub(super) fn decode_change(entry: &Entry) -> Result<Option<JournalEntry>, serde
             JournalEntry::ResizesChanged { service, pending }
         }
         MAINTENANCE => match serde_json::from_slice(json)? {
-            MaintenanceChange::Started(window) => JournalEntry::MaintenanceStarted { by, window },
-            MaintenanceChange::Ended(scope) => JournalEntry::MaintenanceEnded { by, scope },
+            MaintenanceChange::Started(window) => JournalEntry::MaintenanceStarted { by, window, own_only: false },
+            MaintenanceChange::Ended(scope) => JournalEntry::MaintenanceEnded { by, scope, own_only: false },
         },
         EVENT => {
             let ChangeOfEvent { event, change } = serde_json::from_slice(json)?;

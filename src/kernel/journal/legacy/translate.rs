@@ -79,7 +79,7 @@ crate::released_view! {
         JournalEntry::StepParked { run, step, reason, guard, recheck, newer_epoch: _ } => {
             Entry::StepParked { run, step, reason, guard, recheck }
         }
-        JournalEntry::Command { by, command, result } => command_entry(by, command, result),
+        JournalEntry::Command { by, command, result, orders: _ } => command_entry(by, command, result),
         JournalEntry::RolesChanged { service, roles } => {
             RoleChange::Roles { service, roles: Box::new((*roles).into()) }.into_entry()
         }
@@ -92,8 +92,8 @@ crate::released_view! {
         }
         JournalEntry::TargetReset { role } => RoleChange::TargetReset { role }.into_entry(),
         JournalEntry::EpochsSkipped { through } => RoleChange::EpochsSkipped { through }.into_entry(),
-        JournalEntry::MaintenanceStarted { by, window } => MaintenanceChange::Started(window).into_entry(by),
-        JournalEntry::MaintenanceEnded { by, scope } => MaintenanceChange::Ended(scope).into_entry(by),
+        JournalEntry::MaintenanceStarted { by, window, .. } => MaintenanceChange::Started(window).into_entry(by),
+        JournalEntry::MaintenanceEnded { by, scope, .. } => MaintenanceChange::Ended(scope).into_entry(by),
         JournalEntry::EventChanged { by, event, change } => ChangeOfEvent { event, change }.into_entry(by),
         JournalEntry::TokenCreated { by, token } => TokenChange::Created(token).into_entry(by),
         JournalEntry::TokenRevoked { by, name } => TokenChange::Revoked(name).into_entry(by),
@@ -124,6 +124,6 @@ crate::released_view! {
         Entry::StepParked { run, step, reason, guard, recheck } => {
             JournalEntry::StepParked { newer_epoch: decode_newer_epoch(&reason), run, step, reason, guard, recheck }
         }
-        Entry::Command { by, command, result } => JournalEntry::Command { by, command, result },
+        Entry::Command { by, command, result } => JournalEntry::Command { by, command, result, orders: Vec::new() },
     }
 }

@@ -23,8 +23,8 @@ use crate::journal::state::index;
 use crate::journal::state::index::Index;
 use crate::journal::state::run::RunLedger;
 use crate::journal::targets::TargetRoles;
-use crate::model::sabotage::packs_early;
-use crate::model::sabotage::{Sabotage, is_broken};
+use crate::model::response::order::Orders;
+use crate::model::sabotage::{Sabotage, is_broken, packs_early};
 use crate::model::serde_helpers::pairs;
 use crate::model::token::Token;
 use crate::model::{
@@ -118,6 +118,9 @@ pub struct Ledger {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[serde(deserialize_with = "crate::journal::legacy::roles::deserialize_roles")]
     pub(crate) roles: BTreeMap<ServiceName, ServiceRoles>,
+    /// The commands that wait for further approvers, or for their turn.
+    #[serde(default, skip_serializing_if = "Orders::is_empty")]
+    pub(crate) orders: Orders,
     /// The changes of size that each service still needs.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) resizes: BTreeMap<ServiceName, Vec<PendingResize>>,

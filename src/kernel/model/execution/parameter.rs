@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::reference::format_value;
 use crate::model::ids::StepName;
 use crate::model::syntax::EscapeError;
-use crate::model::time::HumanDuration;
+use crate::model::time::{HumanDuration, parse_time};
 
 /// An invalid value in the parameters of an action.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +44,10 @@ impl ParameterKind {
     /// Fails if the value is not of this type.
     pub fn parse(self, text: &str) -> Result<Value, String> {
         let value = match self {
+            // Programs and servers get RFC 3339.
+            Self::Time if text.parse::<jiff::Timestamp>().is_err() => {
+                parse_time(text).map_or_else(|_| text.into(), |time| time.to_string().into())
+            }
             Self::Text | Self::Duration | Self::Time => Value::String(text.to_owned()),
             Self::Integer => text.parse::<i64>().map(Value::from).unwrap_or_else(|_| text.into()),
             Self::Boolean => text.parse::<bool>().map(Value::from).unwrap_or_else(|_| text.into()),
@@ -61,7 +65,7 @@ impl ParameterKind {
             (Self::Integer, Value::Number(number)) => number.is_i64(),
             (Self::Boolean, Value::Bool(_)) => true,
             (Self::Duration, Value::String(text)) => text.parse::<HumanDuration>().is_ok(),
-            (Self::Time, Value::String(text)) => text.parse::<jiff::Timestamp>().is_ok(),
+            (Self::Time, Value::String(text)) => parse_time(text).is_ok(),
             _ => false,
         };
         let expected = match self {

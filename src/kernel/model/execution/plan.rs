@@ -380,3 +380,16 @@ pub enum OnError {
     /// Before the point of no return, undo the completed steps in reverse order. After it, stop and page.
     Compensate,
 }
+
+impl Step {
+    /// If the step runs a program, returns what pages and viewers see in place of its target. The arguments may hold a
+    /// secret.
+    #[doc(hidden)]
+    pub fn program_label(&self) -> Option<String> {
+        let spec = self.work.action().filter(|spec| spec.kind.as_str() == "exec.run")?;
+        Some(match self.terms.adjustment() {
+            Some(adjustment) => format!("the application in {}", adjustment.region),
+            None => spec.target.split(' ').next().unwrap_or_default().to_owned(),
+        })
+    }
+}

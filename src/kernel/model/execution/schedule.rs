@@ -31,9 +31,10 @@ impl Schedule {
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut options = ParseOptions::default();
         options.fallback_timezone_option = FallbackTimezoneOption::UTC;
-        let fields: Vec<&str> = text.split_whitespace().collect();
+        let fields: Vec<&str> =
+            text.split_whitespace().flat_map(|word| expand_shorthand(word).split_whitespace()).collect();
         let civil = parse_crontab_with(&fields[..fields.len().min(5)].join(" "), options);
-        match parse_crontab_with(text, options).and_then(|crontab| Ok((crontab, civil?))) {
+        match parse_crontab_with(&fields.join(" "), options).and_then(|crontab| Ok((crontab, civil?))) {
             Ok((crontab, civil)) => Ok(Self { text: text.to_owned(), crontab, civil }),
             Err(error) => {
                 let message = error.to_string();
@@ -185,9 +186,28 @@ fn format_week_time(minute: u16) -> String {
     format!("{day} {:02}:{:02}", minute % MINUTES_PER_DAY / 60, minute % 60)
 }
 
+/// <https://man7.org/linux/man-pages/man5/crontab.5.html>
+fn expand_shorthand(word: &str) -> &str {
+    match word {
+        "@hourly" => "0 * * * *",
+        "@daily" | "@midnight" => "0 0 * * *",
+        "@weekly" => "0 0 * * 0",
+        "@monthly" => "0 0 1 * *",
+        "@yearly" | "@annually" => "0 0 1 1 *",
+        other => other,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn week_has_a_short_form_as_a_schedule_and_as_a_duration() {
+        let sunday = wall_time("2027-01-03T00:00:00Z");
+        let week: crate::model::HumanDuration = "1w".parse().unwrap();
+        assert_eq!(Schedule::parse("@weekly UTC").unwrap().next_after(sunday, &[]), Some(sunday + week.get()));
+    }
 
     fn wall_time(text: &str) -> WallTime {
         WallTime(text.parse::<jiff::Timestamp>().unwrap().as_millisecond())

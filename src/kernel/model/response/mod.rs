@@ -12,6 +12,7 @@ pub mod loss;
 pub mod maintenance;
 pub mod notice;
 pub mod objectives;
+pub(crate) mod order;
 pub mod policy;
 pub(crate) mod purpose;
 pub mod roles;

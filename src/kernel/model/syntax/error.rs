@@ -15,7 +15,7 @@ pub enum EscapeError {
     /// The value is `.` or `..` in a URL's path.
     #[error("`{0}` in the path of an address would name another path")]
     DotSegment(String),
-    /// The value follows a command substitution, a here-document or a comment of a shell command.
+    /// The value follows a command substitution, a here-document, a comment or a second shell in a shell command.
     #[error("`{0}` cannot be quoted here: pass it to the script as an argument, as \"$1\"")]
     UnquotableInShell(String),
     /// The value leaves the directory that precedes it.

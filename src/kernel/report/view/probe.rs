@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::model::{Facts, FailureDomain, Health, ProbeName, RegionName, VantageId, WallTime, ZoneName};
+use crate::model::{CauseKind, Facts, FailureDomain, Health, ProbeName, RegionName, VantageId, WallTime, ZoneName};
 
 /// A vantage and a summary of its votes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -60,6 +60,12 @@ pub struct ProbeView {
 
 #[doc(hidden)]
 impl ProbeView {
+    /// True if `why` has the code of this cause. The released fields have no other place for it.
+    #[doc(hidden)]
+    pub fn has_cause(&self, kind: CauseKind) -> bool {
+        self.why.split(':').next() == Some(kind.as_str())
+    }
+
     /// What precedes the cause of a health check that should fail.
     pub(crate) const EXPECTED: &str = "as expected of this standby: ";
     /// The figure of a process's probe: 1 if it runs, and 0 if not.

@@ -155,3 +155,20 @@ fn invalid_windows_are_refused() {
         assert!(message.contains(expected), "{message}");
     }
 }
+
+#[test]
+fn operator_replaces_and_ends_only_their_own_window() {
+    let mut harness = Harness::settled(settings());
+    let owners = |harness: &Harness| {
+        Vec::from_iter(harness.engine.status(harness.now).maintenance.into_iter().map(|window| window.by))
+    };
+    let end = || Command::EndMaintenance { scope: scope(&["shop"], &[]) };
+    harness.command_by("ann", start(scope(&["shop"], &[]), 600)).unwrap();
+    for seconds in [900, 1200] {
+        harness.command_as("bob", Role::Operator, start(scope(&["shop"], &[]), seconds)).unwrap();
+    }
+    assert_eq!(owners(&harness), ["ann", "bob"]);
+    harness.command_as("bob", Role::Operator, end()).unwrap();
+    assert_eq!(owners(&harness), ["ann"]);
+    assert_eq!(harness.command_as("bob", Role::Operator, end()).unwrap_err().code, "role");
+}

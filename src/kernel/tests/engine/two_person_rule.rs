@@ -96,19 +96,17 @@ fn accepted_loss_is_minimum_of_both_approvals() {
 }
 
 #[test]
-fn manual_failover_needs_two_identical_commands() {
+fn manual_failover_needs_two_people_and_takes_the_smaller_loss() {
     let failover = |loss: Option<u64>| failover_with_loss(REGIONAL, loss);
     let mut harness = Harness::settled(two_approvers(Mode::Auto));
     let answer = harness.command_by("ann", failover(None)).unwrap();
     assert!(answer.run.is_none() && answer.text.contains("1 of 2 approvers"), "{}", answer.text);
     assert_eq!(harness.notices_of(NoticeKind::ApprovalAsked).len(), 1, "the second is asked");
     assert!(harness.command_by("ann", failover(None)).unwrap().run.is_none());
-    assert!(harness.command_by("bob", failover(Some(9))).unwrap().run.is_none(), "another wish");
-    assert!(harness.command_by("ann", failover(None)).unwrap().run.is_none(), "and it begins anew");
     assert_eq!(harness.command_by("signal SIGUSR1", failover(None)).unwrap_err().code, "guard");
-    let answer = harness.command_by("bob", failover(None)).unwrap();
+    let answer = harness.command_by("bob", failover(Some(9))).unwrap();
     assert!(answer.run.is_some(), "{}", answer.text);
-    let Purpose::Manual { by, .. } = &harness.latest_run().purpose else {
+    let Purpose::Manual { by, allow_data_loss: None } = &harness.latest_run().purpose else {
         panic!("{:?}", harness.latest_run().purpose)
     };
     assert_eq!(by.to_string(), "ann and bob");
@@ -311,10 +309,10 @@ fn ended_session_survives_restart_until_it_would_have_expired() {
 }
 
 #[test]
-fn another_command_keeps_the_first_approval() {
+fn approvals_with_different_losses_agree_on_the_smaller() {
     let mut harness = Harness::settled(two_approvers(Mode::Approve));
     let name = harness.engine.settings().scenarios[0].name.to_string();
     harness.command_by("ann", failover(&name)).unwrap();
-    assert!(harness.command_by("eve", failover_with_loss(&name, Some(60))).unwrap().run.is_none());
-    assert!(harness.command_by("bob", failover(&name)).unwrap().run.is_some());
+    assert!(harness.command_by("eve", failover_with_loss(&name, Some(60))).unwrap().run.is_some());
+    assert!(matches!(harness.latest_run().purpose, Purpose::Manual { allow_data_loss: None, .. }));
 }

@@ -6,14 +6,20 @@ use super::reply::{AnswerFact, RefusalFact};
 use crate::model::RefusalCode::{BadText, BadTime, Guard, NotNow};
 use crate::model::access::Role;
 use crate::model::{
-    MaintenanceWindow, Mode, PlanName, RefusalCode, RegionName, RunId, ScenarioName, StepName, VantageId, WallTime,
+    MaintenanceWindow, Mode, PlanName, RefusalCode, RegionName, RunId, ScenarioName, ServiceName, StepName, VantageId,
+    WallTime,
 };
 use crate::wording::approval::format_missing_approvers;
 use crate::wording::names::plan_phrase;
+use crate::wording::region::list_names;
 
 /// Why a token, a sign-out or a confirmation is not accepted.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum AccessRefusal<'a> {
+    NoOrder,
+    TurnNeverCame,
+    DependencyNotMoved { service: &'a ServiceName },
+    QueuedPlanChanged,
     InvalidHolder { limit: usize },
     InvalidTokenName { limit: usize },
     InvalidTokenHash,
@@ -49,6 +55,10 @@ impl RefusalFact for AccessRefusal<'_> {
             Self::TooManyEndedSessions { limit } => {
                 (NotNow, format!("{limit} ended sessions are stored already: revoke the token instead"))
             }
+            Self::NoOrder => (RefusalCode::NotFound, "no command waits for an approver or for its turn".to_owned()),
+            Self::TurnNeverCame => (Guard, "the services before it have not moved in two hours".to_owned()),
+            Self::DependencyNotMoved { service } => (Guard, format!("it depends on {service}, which has not moved")),
+            Self::QueuedPlanChanged => (Guard, "its plan has changed since".to_owned()),
             Self::SignalIsNoApproval { change, required, command } => (
                 Guard,
                 format!(
@@ -67,6 +77,10 @@ pub(crate) enum AccessAnswer<'a> {
     SignedOut,
     TokenCreated { token: &'a str, person: Option<&'a str>, role: Role, expires: WallTime },
     TokenRevoked { token: &'a str },
+    ApprovedWithGuards { command: &'a str },
+    OrdersCancelled { count: usize },
+    MovesAfter { services: &'a [&'a str] },
+    MovedMeanwhile,
     NeedsMoreApprovers { confirmed: usize, required: u32, names: &'a str, command: &'a str },
 }
 
@@ -84,6 +98,16 @@ impl fmt::Display for AccessAnswer<'_> {
                 expires.day()
             ),
             Self::TokenRevoked { token } => write!(f, "token {token} revoked"),
+            Self::ApprovedWithGuards { command } => write!(
+                f,
+                "approved, and it starts when its guards allow: see `failoverd explain`. To start it now, every approver \
+                 types `{command}`"
+            ),
+            Self::OrdersCancelled { count } => write!(f, "denied; waiting commands that are cancelled: {count}"),
+            Self::MovesAfter { services } => {
+                write!(f, "the daemon moves it after {}", list_names(services.iter().copied()))
+            }
+            Self::MovedMeanwhile => f.write_str("another run has taken its place"),
             Self::NeedsMoreApprovers { confirmed, required, names, command } => write!(
                 f,
                 "not done yet: {confirmed} of {required} approvers have confirmed ({names}): {missing} to type \

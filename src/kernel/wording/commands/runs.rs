@@ -197,7 +197,7 @@ impl fmt::Display for RunAnswer<'_> {
             Self::AbortingFenced { run } => {
                 write!(f, "aborting run {run}: nothing is undone, so the region stays fenced")
             }
-            Self::SwitchoversCancelled { runs, count } => write!(f, "{runs}\nwaiting switchovers cancelled: {count}"),
+            Self::SwitchoversCancelled { runs, count } => write!(f, "{runs}\nwaiting moves cancelled: {count}"),
             Self::ForEachRun { answers, refusals } => {
                 let refused = (!refusals.is_empty()).then(|| join_refusals(refusals));
                 write!(f, "{}{}", answers.join("\n"), optional("\nrefused: ", refused, ""))

@@ -35,6 +35,8 @@ fn every_line_for_an_approver() {
         Change::Fence { target: "shop-east" },
         Change::Promote { target },
         Change::Scale { target },
+        Change::Start { target: "the application in west" },
+        Change::Stop { target: "the application in east" },
         Change::Route { target: "shop.example.com" },
         Change::Call { step, target },
         Change::Step(step),

@@ -419,6 +419,10 @@ fn access_refusal_examples() -> String {
         TokenExists { token: "ci" },
         TooManyTokens { limit: 1000 },
         TooManyEndedSessions { limit: 10_000 },
+        NoOrder,
+        TurnNeverCame,
+        DependencyNotMoved { service: &"auth".into() },
+        QueuedPlanChanged,
         SignalIsNoApproval { change: Change::ActWithoutApproval, required: 2, command: "failoverd mode auto" },
     ];
     render(include_str!("../commands/access.rs"), "AccessRefusal", &examples, with_code)
@@ -432,6 +436,10 @@ fn access_answer_examples() -> String {
         TokenCreated { token: "ci", person: None, role: Role::Operator, expires: NOW },
         TokenCreated { token: "ci", person: Some("ann"), role: Role::Operator, expires: NOW },
         TokenRevoked { token: "ci" },
+        ApprovedWithGuards { command: "failoverd failover shop@west" },
+        OrdersCancelled { count: 1 },
+        MovesAfter { services: &["auth"] },
+        MovedMeanwhile,
         NeedsMoreApprovers { confirmed: 1, required: 2, names: "ann", command: "failoverd mode auto" },
     ];
     render(include_str!("../commands/access.rs"), "AccessAnswer", &examples, ToString::to_string)

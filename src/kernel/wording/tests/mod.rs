@@ -202,6 +202,7 @@ fn about_services(cause: &AbortCause) -> String {
         EpochAdopted { epoch: 7 },
         SwitchoverPlanned { to, at: SOON },
         SwitchoverMissed { due: NOW },
+        QueuedMoveCancelled { by: "ann", reason: "its plan has changed since" },
         SwitchoverCancelled { to, reason: "west is down" },
         SwitchedOver { from, to },
         TakesWritesAgain { region: from },

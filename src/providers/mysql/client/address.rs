@@ -10,6 +10,7 @@ use url::Url;
 use super::option_file::{self, Options};
 use crate::mysql::settings::{DEFAULT_PORT, URL_SCHEMES};
 use crate::sdk::config::SecretText;
+use crate::sdk::net::database_url;
 use crate::sdk::net::tls::authority_files;
 use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::sanitize::secrets;
@@ -84,8 +85,9 @@ impl Address {
         ca_file: Option<&Path>,
         read_files: &dyn Fn(&Options) -> io::Result<Options>,
     ) -> Result<Self, AddressError> {
+        let text = database_url::normalize(text).map_err(|_| AddressError::Syntax)?;
         let url =
-            Url::parse(text).ok().filter(|url| URL_SCHEMES.contains(&url.scheme())).ok_or(AddressError::Syntax)?;
+            Url::parse(&text).ok().filter(|url| URL_SCHEMES.contains(&url.scheme())).ok_or(AddressError::Syntax)?;
         let host = url.host_str().filter(|host| !host.is_empty()).ok_or(AddressError::Syntax)?;
         let host = host.trim_matches(['[', ']']).to_owned();
         let own: Options =

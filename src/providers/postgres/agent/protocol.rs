@@ -61,6 +61,10 @@ pub struct Checks {
     pub(crate) skipped_segments: Vec<String>,
 }
 
+/// Starts the query with which a daemon probes a primary that waits for a standby. An agent lets commits go on alone only
+/// after it has seen such queries in `pg_stat_activity`. Earlier releases send and expect the same.
+pub(crate) const PROBE_MARK: &str = "WITH followers AS";
+
 /// Separates the method in the evidence of a job from what the owner must know or do.
 pub(crate) const NOTE_SEPARATOR: &str = ". ";
 

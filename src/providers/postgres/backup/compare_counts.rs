@@ -10,7 +10,7 @@ use crate::postgres::PostgresCompareCounts;
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only, run_blocking, single_output};
 use crate::sdk::clients::Failure;
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use kernel::model::{Applied, Observed, Verified, parse_time};
 
 /// Timeout for counting all tables, which scans each of them completely.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(300);
@@ -85,9 +85,7 @@ fn load_expected(params: &PostgresCompareCounts) -> Result<CountSnapshot, Failur
     let Some(path) = file else { return Ok(CountSnapshot { at: None, counts: params.against.clone() }) };
     let before = match before.as_deref() {
         None | Some("latest") => None,
-        Some(text) => {
-            Some(text.parse::<Timestamp>().map_err(|_| Failure::refused(format!("{text:?} is not a point in time")))?)
-        }
+        Some(text) => Some(parse_time(text).map_err(|_| Failure::refused(format!("{text:?} is not a point in time")))?),
     };
     let snapshot = newest_snapshot(path, before).map_err(|error| Failure::refused(error.to_string()))?;
     if before.is_none()

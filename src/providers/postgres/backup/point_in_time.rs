@@ -36,7 +36,7 @@ use crate::sdk::failure::one_line;
 use crate::sdk::retention::TAKEN;
 use crate::sdk::traits::{ActionContext, ActionResult, AnyAction, ParameterError, TryAction};
 use crate::{Parameters, Requirements};
-use kernel::model::{Applied, Observed, Syntax, Verified};
+use kernel::model::{Applied, Observed, Syntax, Verified, parse_time};
 
 const MARKER: &str = "failoverd.recovery";
 const TABLESPACES: &str = "pg_tblspc";
@@ -105,7 +105,7 @@ enum Server {
 
 impl PointInTime {
     pub(crate) fn new(params: PostgresRestorePointInTime, live: Option<LiveServer>) -> Result<Self, ParameterError> {
-        let time = params.time.parse().map_err(|_| ParameterError::invalid(&params.time, "a point in time"))?;
+        let time = parse_time(&params.time).map_err(|_| ParameterError::invalid(&params.time, "a point in time"))?;
         // `pg_ctl` passes it through a shell.
         let is_plain = |text: &str| text.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c));
         if !params.data_directory.to_str().is_some_and(|text| is_plain(text) && text.len() <= MAX_DIRECTORY_BYTES) {

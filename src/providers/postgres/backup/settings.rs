@@ -19,7 +19,7 @@ use crate::sdk::config::validators::{validate_nonzero, validate_not_empty};
 use crate::sdk::config::values::secret::SecretText;
 use crate::sdk::retention::{KEPT, TAKEN};
 use crate::{Output, Parameters};
-use kernel::model::{EffectKind, HumanDuration, ResourceKind, Syntax, Touch};
+use kernel::model::{EffectKind, HumanDuration, ResourceKind, Syntax, Touch, parse_time};
 
 /// `postgres.dump` writes a dump in the custom format to a directory on this machine. Done when the dump has been read
 /// to its end and has the data of a table. A fenced former primary is refused, and so is a standby that has stalled.
@@ -191,7 +191,7 @@ impl Parameters for PostgresRestorePointInTime {
             check_absolute(report, &at.key(key), Some(path));
         }
         validate_not_empty(report, &at.key("database"), &self.database);
-        if self.time.parse::<jiff::Timestamp>().is_err() {
+        if parse_time(&self.time).is_err() {
             let message = format!("{:?} is not a point in time", self.time);
             report.error("bad_time", &at.key("time"), message, "write it like `2026-02-05T10:14:00Z`");
         }

@@ -20,6 +20,7 @@ use tokio_postgres::Config;
 use tokio_postgres::config::{Host, LoadBalanceHosts, SslMode};
 
 use super::passfile::{Login, find_password};
+use crate::sdk::net::database_url;
 use crate::sdk::net::tls::VerifyMode;
 
 /// A parsed connection string.
@@ -58,7 +59,7 @@ impl Address {
     /// Returns the reason as a fragment that follows "the address". It never quotes the input, which holds a password.
     pub fn parse(text: &str, ca_file: Option<&Path>) -> Result<Self, &'static str> {
         const SYNTAX_ERROR: &str = "is not a PostgreSQL connection string; write postgresql://user@host:port/database and percent-encode what is special in the password";
-        let (text, extra) = extract_params(text.trim()).ok_or(SYNTAX_ERROR)?;
+        let (text, extra) = extract_params(&database_url::normalize(text.trim())?).ok_or(SYNTAX_ERROR)?;
         if let Some(reason) = extra.unsupported {
             return Err(reason);
         }
@@ -209,12 +210,7 @@ fn extract_params(text: &str) -> Option<(String, ExtraParams)> {
 
 fn extract_from_url(rest: &str) -> (String, ExtraParams) {
     let mut extra = ExtraParams::default();
-    // A password may contain `?`, and a parameter `@`. Credentials end at the first `@`, unless the path and its
-    // parameters start before it.
-    let path = rest.find('/').unwrap_or(rest.len());
-    let path_end = rest[path..].find('?').map_or(rest.len(), |index| path + index);
-    let host = rest[..path_end].find('@').map_or(0, |index| index + 1);
-    let Some(index) = rest[host..].find('?').map(|index| host + index) else {
+    let Some(index) = rest.find('?') else {
         return (format!("postgresql://{rest}"), extra);
     };
     let mut forwarded = Vec::new();
@@ -223,8 +219,7 @@ fn extract_from_url(rest: &str) -> (String, ExtraParams) {
         if let Disposition::Forwarded =
             extra.consume(name, &percent_encoding::percent_decode_str(value).decode_utf8_lossy())
         {
-            // tokio-postgres treats everything before any `@` as the user.
-            forwarded.push(pair.replace('@', "%40"));
+            forwarded.push(pair);
         }
     }
     let separator = if forwarded.is_empty() { "" } else { "?" };

@@ -11,6 +11,7 @@ use crate::sdk::clients::Redactor;
 use crate::sdk::config::SecretText;
 use crate::sdk::failure::{Failure, WriteFailure, one_line};
 use crate::sdk::host::process::{Capture, DEFAULT_PATH, Retain, Running, Termination, isolated_command};
+use crate::sdk::net::database_url;
 use crate::sdk::net::dial::KEEPALIVE_INTERVAL;
 use crate::sdk::traits::Permit;
 
@@ -70,7 +71,7 @@ impl Target {
         let refused = |reason: &str| Failure::refused(format!("postgres: the address {reason}"));
         let text = text.read().map_err(|error| Failure::refused(error.to_string()))?;
         let endpoint = Address::parse(&text, None).map_err(refused)?.place;
-        let mut url = url::Url::parse(text.trim())
+        let mut url = url::Url::parse(&database_url::normalize(&text).map_err(refused)?)
             .ok()
             .filter(|url| matches!(url.scheme(), "postgresql" | "postgres"))
             .ok_or_else(|| refused("is not of the form postgresql://…, which this action needs"))?;

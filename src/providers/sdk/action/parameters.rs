@@ -20,6 +20,12 @@ pub trait Parameters {
         None
     }
 
+    /// Returns true if the value at `pointer` becomes a part of a longer text, so that it is escaped even if it stands alone.
+    #[doc(hidden)]
+    fn is_joined_by_program(&self, _pointer: &str) -> bool {
+        false
+    }
+
     /// Returns true if the daemon must call the action's `measure` from time to time. It is the same for all parameters.
     #[doc(hidden)]
     fn measures(&self) -> bool {

@@ -10,6 +10,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::config::trust;
 use crate::sdk::config::trust::FilePurpose;
 use crate::sdk::config::values::secret::{Secret, SecretText};
+use crate::sdk::net::database_url;
 use crate::sdk::sanitize::redact::{is_secret_key, redact};
 
 /// Validates that a URL has one of `schemes` and contains no secret. Diagnostics never echo the URL, since even a
@@ -21,7 +22,7 @@ pub fn validate_url(report: &mut Report<'_>, path: &Path, text: &SecretText, sch
         SecretText::Reference(secret) => return validate_reference(report, path, secret),
     };
     let expected = schemes.iter().map(|scheme| format!("`{scheme}://…`")).collect::<Vec<_>>().join(" or ");
-    let parsed = url::Url::parse(plain);
+    let parsed = url::Url::parse(&database_url::normalize(plain).unwrap_or(plain.into()));
     let secret = redact(plain, &[]) != *plain
         || parsed.as_ref().is_ok_and(|url| {
             url.password().is_some_and(|password| !password.is_empty())

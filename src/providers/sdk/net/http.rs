@@ -10,7 +10,7 @@ use super::dial::Connector;
 use super::proxy::PROXIES;
 use super::tls::{ClientSettings, TrustStore, VerifyMode};
 use crate::sdk::config::ClientCertificate;
-use crate::sdk::failure::{Failure, format_error_chain};
+use crate::sdk::failure::{Failure, TLS_ALERT, find_cause, format_error_chain};
 
 /// Maximum number of body bytes that are read. The rest is ignored.
 pub const MAX_BODY_BYTES: usize = 64 * 1024;
@@ -116,6 +116,7 @@ pub async fn send_with_limit(
     let mut response = sent.map_err(|error| {
         let (connect, builder, timeout) = (error.is_connect(), error.is_builder(), error.is_timeout());
         let proxy = error.url().and_then(|url| PROXIES.proxy_for(url.as_str()));
+        let is_alert = matches!(find_cause(&error), Some(rustls::Error::AlertReceived(_)));
         let text = format_error_chain(&error.without_url());
         match (connect, builder, timeout, proxy) {
             (true, _, _, Some(proxy)) => {
@@ -127,7 +128,8 @@ pub async fn send_with_limit(
             (true, ..) => Failure::retryable(format!("{operation}: cannot connect: {text}")),
             (_, true, ..) => Failure::refused(format!("{operation}: not sent: {text}")),
             (_, _, true, _) => timed_out(),
-            _ => Failure::unknown(format!("{operation}: the connection broke: {text}")),
+            _ => Failure::unknown(format!("{operation}: the connection broke: {text}"))
+                .with_code(is_alert.then_some(TLS_ALERT)),
         }
     })?;
     let status = response.status().as_u16();

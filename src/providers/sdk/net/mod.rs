@@ -1,5 +1,7 @@
 //! TCP, TLS, DNS and HTTP connections with deadlines and size limits.
 
+#[doc(hidden)]
+pub mod database_url;
 pub mod dial;
 pub mod dns;
 pub(crate) mod dns_transport;

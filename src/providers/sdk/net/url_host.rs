@@ -2,6 +2,8 @@
 
 use url::Url;
 
+use crate::sdk::net::database_url;
+
 /// The reason why a host cannot be replaced. The message omits the URL, and continues a description of its source.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplaceHostError {
@@ -13,12 +15,15 @@ pub enum ReplaceHostError {
     InvalidHost(String),
 }
 
-/// Replaces the host of a URL, and the port if `host` has one. Everything else is preserved byte for byte, without
-/// normalization.
+/// Replaces the host of a URL, and the port if `host` has one. Everything else is preserved byte for byte, except that
+/// a database's pasted password is encoded if it would hide the host.
 ///
 /// # Errors
 /// Fails unless the URL has exactly one host, and the result is a valid URL.
 pub fn with_host(url: &str, host: &str) -> Result<String, ReplaceHostError> {
+    let encoded = database_url::normalize(url).map_err(|_| ReplaceHostError::NotAUrl)?;
+    let host_of = |url: &str| Some(Url::parse(url).ok()?.host()?.to_owned());
+    let url = if host_of(url) == host_of(&encoded) { url } else { &encoded };
     let old = Url::parse(url).map_err(|_| ReplaceHostError::NotAUrl)?;
     let (scheme, rest) = url.split_once("://").ok_or(ReplaceHostError::NotAUrl)?;
     let end = rest.find(['/', '?', '#']).unwrap_or(rest.len());
@@ -61,6 +66,7 @@ mod tests {
 
     #[test]
     fn replaces_only_the_host() {
+        assert_eq!(with_host("postgres://u:p/w@old/shop", "new").as_deref(), Ok("postgres://u:p%2Fw@new/shop"));
         for (url, host, new) in [
             (
                 "postgres://u:p%40w@old:5432/shop?sslmode=require",
@@ -85,7 +91,6 @@ mod tests {
             ("host=old password=canary-password", "new"),
             ("postgres://u:canary-password@a,b/shop", "new"),
             ("postgres://u:canary-password@a:1,b:2/shop", "new"),
-            ("postgres://u:canary/password@old/shop", "new"),
             ("postgres:///canary-password", "new"),
             ("postgres://u:canary-password@old/shop", "new/x"),
             ("postgres://u:canary-password@old/shop", "x@new"),

@@ -17,6 +17,7 @@ use url::Url;
 use super::redact::is_secret_key;
 use super::secret_set;
 use super::secret_set::SecretSet;
+use crate::sdk::net::database_url;
 use kernel::model::{Applied, Cause, Finding, Observed, ProbeObservation, Readiness, Verified};
 
 /// Number of values retained per source. Responses to requests that used an earlier value may still arrive.
@@ -108,7 +109,8 @@ fn add_secret(set: &mut SecretSet, secret: &str) {
         return add_values(set, &value);
     }
     if secret.contains("://")
-        && let Ok(url) = Url::parse(secret)
+        && let Ok(text) = database_url::normalize(secret)
+        && let Ok(url) = Url::parse(&text)
     {
         return add_url(set, &url);
     }

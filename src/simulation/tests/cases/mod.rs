@@ -12,6 +12,7 @@ mod formats;
 mod harm;
 mod lost_primary;
 mod managed;
+mod orders;
 mod pairs;
 mod parts;
 mod protection;

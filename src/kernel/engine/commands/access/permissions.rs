@@ -35,7 +35,7 @@ pub(crate) fn authorize<'a>(
     caller: Caller<'a>,
     command: &OperatorCommand,
 ) -> Result<Result<Authorized<'a>, Answer>, Refusal> {
-    let window = shortened_window(cx.inputs(), now, caller.by, command);
+    let window = shortened_window(cx, now, caller.by, command);
     let increase = autonomy_increase(cx.settings, cx.journal.ledger(), caller.by, command)
         .or_else(|| window.as_ref().map(|window| AutonomyIncrease::EndsWindow { window }))
         .map(|increase| increase.to_string());

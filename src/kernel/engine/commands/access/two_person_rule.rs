@@ -1,15 +1,18 @@
 //! The two-person rule for manual commands.
 
-use crate::decide::approval::authorization::APPROVAL_TTL;
+use std::collections::BTreeMap;
+
+use crate::decide::approval::authorization::current_authorization;
 use crate::decide::approval::count::counted_approvals;
-use crate::decide::approval::pending::PendingCommand;
 use crate::decide::decider::Decider;
+use crate::engine::commands::access::orders::{decision_key, is_whole_move, valid_approvals_of};
+use crate::engine::commands::approvals::{Response, record_response};
 use crate::engine::commands::command_line::to_command_line;
 use crate::event::permissions::{ApprovalQuorum, Authorized, join_names};
 use crate::event::{Answer, OperatorCommand, Refusal};
-use crate::model::access::display_name;
-use crate::model::access::is_signal;
-use crate::model::{Alert, AlertKey, Importance, NoticeKind, Now, Plan, PlanHash, ScenarioSettings};
+use crate::model::access::{display_name, is_signal};
+use crate::model::response::order::{Order, OrderApproval, OrderChange};
+use crate::model::{Alert, AlertKey, Importance, NoticeKind, Now, Plan, ScenarioSettings};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 use crate::run::runs::Runs;
@@ -20,8 +23,8 @@ use crate::wording::{DaemonFact, OutageFact};
 pub(crate) struct ChangeRequest<'a> {
     pub(crate) required_approvers: u32,
     pub(crate) what: Change<'a>,
-    /// The scenario and plan hash, if the change runs a plan.
-    pub(crate) plan: Option<(&'a ScenarioSettings, PlanHash)>,
+    /// The scenario and the plan, if the change runs one.
+    pub(crate) plan: Option<(&'a ScenarioSettings, &'a Plan)>,
 }
 
 /// Describes the change of running a plan for a scenario.
@@ -35,7 +38,7 @@ pub(crate) fn plan_change<'a>(
     ChangeRequest {
         required_approvers: required,
         what: Change::RunPlan { scenario: &scenario.name, plan: &plan.name },
-        plan: Some((scenario, plan.hash())),
+        plan: Some((scenario, plan)),
     }
 }
 
@@ -63,33 +66,21 @@ pub(crate) fn collect_approval(
     }
     let description = change.what.to_string();
     caller.require_person(required, &description)?;
-    let ledger = cx.journal.ledger();
-    let epoch = ledger.epoch.next();
-    let scenario = change.plan.as_ref().map(|(scenario, _)| *scenario);
-    let plan_hash = change.plan.as_ref().map_or_else(|| PlanHash::from(""), |(_, hash)| hash.clone());
-    let waiting = cx.decider.pending_commands_mut();
-    waiting.retain(|pending| pending.by.iter().any(|(_, at)| now.mono.since(*at) <= APPROVAL_TTL));
-    let position = waiting.iter().position(|pending| pending.command == *command);
-    let mut pending = position
-        .map(|position| waiting.remove(position))
-        .filter(|existing| {
-            let is_next = scenario.is_none_or(|scenario| ledger.is_epoch_current(&scenario.service, existing.epoch));
-            existing.plan_hash == plan_hash && is_next
-        })
-        .unwrap_or_else(|| PendingCommand { command: command.clone(), plan_hash, epoch, by: Vec::new() });
-    pending.by.retain(|(_, at)| now.mono.since(*at) <= APPROVAL_TTL);
-    pending.by.push((by.to_owned(), now.mono));
-    let counted = counted_approvals(cx.settings, ledger, now.wall, required, &pending.by, |approval| &approval.0);
-    pending.by = counted.into_iter().cloned().collect();
-    if let Some(((last, _), earlier)) = pending.by.split_last() {
-        let earlier: Vec<&str> = earlier.iter().map(|(approver, _)| approver.as_str()).collect();
-        if let Some(quorum) = ApprovalQuorum::try_new(caller, &earlier, required)
-            && last == by
-        {
+    let (ledger, scenario) = (cx.journal.ledger(), change.plan.map(|(scenario, _)| scenario));
+    let key = decision_key(cx.inputs(), command, change.plan);
+    let mut approvals = approvals_of_others(cx, now, caller, change, command);
+    let allow_data_loss = command.allowed_loss();
+    let agreeing = approvals.iter().filter(|approval| approval.allow_data_loss >= allow_data_loss);
+    let mut agreeing: Vec<&str> = agreeing.map(|approval| approval.by.as_str()).collect();
+    let is_counted = !counted_approvals(cx.settings, ledger, now.wall, required, &[by], |by| by).is_empty();
+    if is_counted {
+        if let Some(quorum) = ApprovalQuorum::try_new(caller, &agreeing, required) {
+            cx.journal.change_orders(cx.status, now, OrderChange::Ended { key });
             return Ok(Ok(quorum));
         }
+        agreeing.push(by);
     }
-    let names: Vec<&str> = pending.by.iter().map(|(approver, _)| display_name(approver)).collect();
+    let names: Vec<&str> = agreeing.into_iter().map(display_name).collect();
     let approver_list = join_names(&names);
     let answer = Answer::new(AccessAnswer::NeedsMoreApprovers {
         confirmed: names.len(),
@@ -97,8 +88,36 @@ pub(crate) fn collect_approval(
         names: &approver_list,
         command: &to_command_line(cx.settings, command),
     });
-    waiting.push(pending);
+    let mut plans = match cx.journal.orders(cx.status).open.get(&key) {
+        Some(order) if !approvals.is_empty() => order.plans.clone(),
+        _ => BTreeMap::new(),
+    };
+    if let Some((_, plan)) = change.plan
+        && let Some(hash) = cx.decider.plan_hashes.get(&plan.name)
+    {
+        plans.insert(plan.name.clone(), hash.clone());
+    }
+    approvals.push(OrderApproval { by: by.to_owned(), at: now.wall, allow_data_loss });
+    let service = scenario.map(|scenario| scenario.service.clone());
+    let order = Order { command: command.to_json(), service, plans, epoch: ledger.epoch.next(), required, approvals };
+    cx.journal.change_orders(cx.status, now, OrderChange::Approved { key, order });
     let incident = scenario.and_then(|scenario| cx.journal.ledger().open_incident(&scenario.name)).cloned();
+    if let (OperatorCommand::Failover { .. }, Some(incident), Some((scenario, plan))) =
+        (command, &incident, change.plan)
+        && is_whole_move(cx.settings, scenario, plan)
+    {
+        // To order a failover is also to approve it. An approver who only approves overrules no guard, so the decision
+        // starts that run.
+        let response = Response { approved: true, allow_data_loss, ..Response::default() };
+        if record_response(cx, now, caller, &incident.id, &response).is_ok()
+            && current_authorization(cx.inputs(), now, scenario, &cx.journal.ledger().incidents[&incident.id])
+                .is_some_and(|given| given.allow_data_loss >= allow_data_loss)
+        {
+            return Ok(Err(Answer::new(AccessAnswer::ApprovedWithGuards {
+                command: &to_command_line(cx.settings, command),
+            })));
+        }
+    }
     let subject = match scenario {
         Some(scenario) => OutageFact::NeedsFurtherApprover { change: &description, state: &answer.text }.of(scenario),
         None => DaemonFact::NeedsFurtherApprover { change: &description, state: &answer.text }.subject(),
@@ -106,4 +125,33 @@ pub(crate) fn collect_approval(
     let notice = cx.notice(now, NoticeKind::ApprovalAsked, Importance::Page, incident.as_ref(), subject);
     cx.effects.notify(notice.with_alert(Alert::firing(AlertKey::of_pending_command())));
     Ok(Err(answer))
+}
+
+/// Returns the valid approvals that other people have given to the command's decision.
+fn approvals_of_others(
+    cx: &RunContext<'_>,
+    now: Now,
+    caller: Authorized<'_>,
+    change: &ChangeRequest<'_>,
+    command: &OperatorCommand,
+) -> Vec<OrderApproval> {
+    let order = cx.journal.orders(cx.status).open.get(&decision_key(cx.inputs(), command, change.plan));
+    let mut approvals = order.map(|order| valid_approvals_of(cx.inputs(), now, order)).unwrap_or_default();
+    approvals.retain(|approval| !cx.journal.ledger().sign_ins.is_same_person(&approval.by, caller.identity()));
+    approvals
+}
+
+/// Returns the command with the smallest loss that an earlier approver has accepted, if that is less than its own. That
+/// one is tried first. If its guards refuse it, the others are asked to accept more.
+pub(crate) fn with_smaller_loss(
+    cx: &RunContext<'_>,
+    now: Now,
+    caller: Authorized<'_>,
+    change: &ChangeRequest<'_>,
+    command: &OperatorCommand,
+) -> Option<OperatorCommand> {
+    let own = command.allowed_loss()?;
+    let approvals = approvals_of_others(cx, now, caller, change, command);
+    let smallest = approvals.iter().map(|approval| approval.allow_data_loss).min()?;
+    (smallest < Some(own)).then(|| command.with_allowed_loss(smallest))
 }

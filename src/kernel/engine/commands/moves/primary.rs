@@ -12,7 +12,7 @@ use crate::decide::placement::observe::progress::arrived_member;
 use crate::decide::placement::observe::servers::{Observed, missing_databases};
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::regions::stored::{Direction, active_directions, store_abandoned, store_pending};
-use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change};
+use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change, with_smaller_loss};
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, OperatorCommand, Refusal};
 use crate::journal::state::run::{RunLedger, StepState};
@@ -67,6 +67,11 @@ pub(crate) fn reinstate(
     let left = assessment.directions.iter().filter(|direction| direction.pair.to == run.leaves);
     let members: Vec<_> = left.flat_map(|left| departing_members(cx.settings, inputs, &assessment, *left)).collect();
     let change = plan_change(cx.decider, cx.runs, first.scenario, &run.plan);
+    if let Some(agreed) = with_smaller_loss(cx, now, by, &change, command)
+        && let Ok(answer) = reinstate(cx, now, by, first, agreed.allowed_loss(), &agreed)
+    {
+        return Ok(answer);
+    }
     let by = match collect_approval(cx, now, by, &change, command)? {
         Ok(approvers) => approvers.into_names(),
         Err(pending) => return Ok(pending),

@@ -6,6 +6,7 @@ use crate::decide::regions::stored::{Direction, active_directions};
 use crate::decide::regions::target::best_direction;
 use crate::engine::commands::access::two_person_rule::{ChangeRequest, collect_approval, plan_change};
 use crate::engine::commands::moves::lookup::{require_direction_to, require_directions};
+use crate::engine::commands::selection::require_whole_unit;
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, OperatorCommand, Refusal};
 use crate::model::{Now, RegionName, Requester, ServiceName, Settings};
@@ -120,10 +121,7 @@ fn choose_for_region<'a>(
     for service in settings.services.iter().filter(|service| !except.contains(&service.name)) {
         let directions = active_directions(settings, inputs, &service.name);
         if directions.iter().any(|direction| direction.pair.from == *region) {
-            let shared = inputs.decider.units();
-            if let Some(other) = except.iter().find(|other| shared.is_same_group(other, &service.name)) {
-                let shared = shared.what_is_shared(&service.name, other);
-                let refusal = Refusal::new(MoveRefusal::SharesWithExcepted { service: &service.name, other, shared });
+            if let Err(refusal) = require_whole_unit(inputs, &service.name, except) {
                 obstacles.push(refusal.message);
             }
             match choose_switchover(inputs, now, &directions, to) {

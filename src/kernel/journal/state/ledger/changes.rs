@@ -19,8 +19,15 @@ impl Ledger {
             JournalEntry::StrandedWritesChecked { incident, summary } => self.add_stranded(at, incident, summary),
             JournalEntry::TargetReset { role } => drop(self.targets.0.remove(role)),
             JournalEntry::EpochsSkipped { through } => self.skip_epochs(*through),
-            JournalEntry::MaintenanceStarted { window, .. } => self.maintenance.start(at, window.clone()),
-            JournalEntry::MaintenanceEnded { scope, .. } => self.maintenance.end(at, scope.clone()),
+            JournalEntry::Command { orders, .. } => self.orders.apply(at, orders),
+            JournalEntry::MaintenanceStarted { window, own_only: false, .. } => {
+                self.maintenance.start(at, window.clone())
+            }
+            JournalEntry::MaintenanceStarted { window, own_only: true, .. } => {
+                self.maintenance.start_own(at, window.clone())
+            }
+            JournalEntry::MaintenanceEnded { scope, own_only: false, .. } => self.maintenance.end(at, scope.clone()),
+            JournalEntry::MaintenanceEnded { by, scope, own_only: true } => self.maintenance.end_own(at, scope, by),
             JournalEntry::EventChanged { by, event, change } => self.change_event(at, by, event, change),
             JournalEntry::TokenCreated { token, .. } => {
                 self.tokens.retain(|_, existing| at < existing.expires);

@@ -18,14 +18,14 @@ use crate::postgres::agent::protocol::{FenceState, JobState, NOTE_SEPARATOR, Ser
 use crate::postgres::client::connect;
 use crate::postgres::client::programs::Target;
 use crate::postgres::data_settings::{OnDiverged, PostgresFollow};
-use crate::postgres::follow::Follow;
 use crate::postgres::follow::config_backup::ConfigBackup;
 use crate::postgres::follow::data_dir::{DirState, io_failure, run_blocking};
-use crate::postgres::follow::disks;
+use crate::postgres::follow::{Follow, disks};
 use crate::postgres::replication::held::OWN_TIMELINES;
 use crate::sdk::action::phases::READ_TIMEOUT;
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::config::SecretText;
+use crate::sdk::net::database_url;
 use crate::sdk::rejoin::receipt::{Proof, Receipt};
 use crate::sdk::rejoin::steps::{Comparison, OldData, Replacement, replace};
 use crate::sdk::sync::lock;
@@ -395,14 +395,15 @@ impl Rejoin<'_> {
     /// Returns the primary's address. The standby keeps its name, by which commits may wait for it.
     fn conninfo(&self) -> Result<String, Failure> {
         let url = self.url.read().map_err(|error| Failure::refused(error.to_string()))?;
-        let url = url.trim();
+        let url =
+            database_url::normalize(url.trim()).map_err(|reason| Failure::refused(format!("the address {reason}")))?;
         let missing_name = if url.contains("application_name=") { None } else { self.state.get().standby_name };
         Ok(match missing_name {
             Some(name) => {
                 let name = percent_encoding::utf8_percent_encode(&name, percent_encoding::NON_ALPHANUMERIC);
                 format!("{url}{}application_name={name}", if url.contains('?') { '&' } else { '?' })
             }
-            None => url.to_owned(),
+            None => url.into_owned(),
         })
     }
 

@@ -10,6 +10,7 @@ use futures::future::join_all;
 use super::peers;
 use super::server::{QUERY_TIMEOUT, Server, action_context, to_failure};
 use super::state::StateFile;
+use crate::postgres::agent::protocol::PROBE_MARK;
 use crate::postgres::alter_system;
 use crate::postgres::client::Session;
 use crate::postgres::quote::quote_literal;
@@ -77,8 +78,6 @@ pub(super) async fn peer_names(server: &Server) -> Vec<String> {
         .collect()
 }
 
-/// Selects the start of the newest query of a `postgres` probe.
-const LAST_PROBE: &str = "SELECT concat(max(query_start)) FROM pg_stat_activity WHERE query ~ '^\\s*WITH followers AS'";
 /// The first of these probes may predate the announcement, and the last may be unanswered.
 const PROBES_TO_SEE: usize = 4;
 const FRESH_CONTACT: Duration = Duration::from_secs(1);
@@ -112,7 +111,7 @@ impl<'a> Release<'a> {
                 .map_err(to_failure)?;
             session.query("SELECT pg_reload_conf()", deadline).await?;
         } else if is_due {
-            self.probes.insert(session.query_value(LAST_PROBE, deadline).await?);
+            self.probes.insert(session.query_value(&last_probe_query(), deadline).await?);
             if self.probes.len() >= PROBES_TO_SEE {
                 tracing::warn!("commits no longer wait for the standby that is gone");
                 own.set(&context, session, "", deadline).await.map_err(to_failure)?;
@@ -121,4 +120,9 @@ impl<'a> Release<'a> {
         }
         Ok(())
     }
+}
+
+/// Selects the start of the newest query of a `postgres` probe.
+fn last_probe_query() -> String {
+    format!("SELECT concat(max(query_start)) FROM pg_stat_activity WHERE query ~ '^\\s*{PROBE_MARK}'")
 }

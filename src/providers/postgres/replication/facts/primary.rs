@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::row::{Row, common_columns, limits, parse_snapshot, seconds, wall_time};
+use crate::postgres::agent::protocol::PROBE_MARK;
 use crate::postgres::replication::synchronous::{FENCE_NAME, LEAVING, quorum_size};
 use crate::postgres::replication::timeline::{is_shortfall, parse_position};
 use crate::postgres::replication::wal_senders::{WalSender, WalSenderCache};
@@ -11,10 +12,6 @@ use kernel::model::{ProbeFacts, Role};
 /// A user without `pg_read_all_stats`, which is part of `pg_monitor`, gets a null state for each sender.
 const SENDER_STATES: &str =
     "to_json(ARRAY(SELECT json_build_object('state', state) FROM pg_stat_get_wal_senders())) AS senders";
-
-/// Starts the query for a primary that waits for a standby. Agents, also those of earlier releases, recognize a probe by
-/// its first three words, and let commits go on alone only after they have seen some.
-const PROBE_MARK: &str = "WITH followers AS (SELECT) ";
 
 /// The senders are read once. Otherwise a dying primary could report that commits wait, but for no standby.
 const SYNCHRONOUS_SENDERS: &str = "to_json(ARRAY(
@@ -58,8 +55,11 @@ impl Extras {
 }
 
 pub(crate) fn query(extras: Extras) -> String {
-    let (mark, senders) =
-        if extras.synchronous_senders { (PROBE_MARK, SYNCHRONOUS_SENDERS) } else { ("", SENDER_STATES) };
+    let (mark, senders) = if extras.synchronous_senders {
+        (format!("{PROBE_MARK} (SELECT) "), SYNCHRONOUS_SENDERS)
+    } else {
+        (String::new(), SENDER_STATES)
+    };
     let last_commit = if extras.last_commit { LAST_COMMIT } else { "" };
     format!(
         "{mark}SELECT {}, pg_current_wal_lsn() AS position, pg_walfile_name(pg_current_wal_lsn()) AS file, \

@@ -11,6 +11,7 @@ use super::secret::Secret;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::text_file;
+use crate::sdk::net::database_url;
 
 /// Maximum size of a URL file, in bytes.
 const MAX_URL_FILE_BYTES: u64 = 64 * 1024;
@@ -46,7 +47,7 @@ impl HostPort {
     /// # Errors
     /// Returns a sentence fragment to append to a description of the URL. It does not contain the URL.
     pub fn from_url(url: &str) -> Result<Self, String> {
-        let parsed = Url::parse(url).ok();
+        let parsed = Url::parse(&database_url::normalize(url)?).ok();
         let parsed = parsed.as_ref().and_then(|url| Some((url, url.host_str().filter(|host| !host.is_empty())?)));
         let (url, host) = parsed.ok_or("is not a URL with one host")?;
         let default_port = match url.scheme() {

@@ -1,0 +1,102 @@
+//! Commands that people have given, and that wait: for further approvers, or for their turn.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::ids::{Epoch, PlanHash, PlanName, ScenarioName, ServiceName};
+use crate::model::time::{HumanDuration, WallTime};
+
+/// An approval that has not led to a run expires after this time.
+pub(crate) const APPROVAL_TTL: Duration = Duration::from_secs(600);
+
+/// Identifies what a command decides, however it was spelled.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct DecisionKey(pub(crate) String);
+
+/// A decision that lacks approvers.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct Order {
+    /// The JSON of the newest command for it.
+    pub(crate) command: String,
+    /// `None` for a decision about the daemon or a whole region.
+    pub(crate) service: Option<ServiceName>,
+    /// The configured plans that the approvers have named.
+    pub(crate) plans: BTreeMap<PlanName, PlanHash>,
+    /// The epoch that its run would get.
+    pub(crate) epoch: Epoch,
+    pub(crate) required: u32,
+    /// The oldest first.
+    pub(crate) approvals: Vec<OrderApproval>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct OrderApproval {
+    pub(crate) by: String,
+    pub(crate) at: WallTime,
+    pub(crate) allow_data_loss: Option<HumanDuration>,
+}
+
+impl OrderApproval {
+    /// A clock that jumps back ends it too.
+    pub(crate) fn is_unexpired(&self, now: WallTime) -> bool {
+        now.since(self.at).max(self.at.since(now)) <= APPROVAL_TTL
+    }
+}
+
+/// A move that has all its approvers, and waits for other services.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct QueuedMove {
+    /// The JSON of the command that starts it.
+    pub(crate) command: String,
+    pub(crate) scenario: ScenarioName,
+    pub(crate) plan: PlanName,
+    pub(crate) plan_hash: PlanHash,
+    /// The names of the approvers.
+    pub(crate) by: String,
+    pub(crate) at: WallTime,
+    /// The services that a run with a higher epoch than `since` must move first.
+    pub(crate) after: Vec<ServiceName>,
+    pub(crate) since: Epoch,
+}
+
+/// What a command has changed among those that wait.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[doc(hidden)]
+pub enum OrderChange {
+    Approved { key: DecisionKey, order: Order },
+    Ended { key: DecisionKey },
+    Queued { service: ServiceName, queued: QueuedMove },
+    Dequeued { service: ServiceName },
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Orders {
+    pub(crate) open: BTreeMap<DecisionKey, Order>,
+    pub(crate) queue: BTreeMap<ServiceName, QueuedMove>,
+}
+
+impl Orders {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.open.is_empty() && self.queue.is_empty()
+    }
+
+    pub(crate) fn apply(&mut self, at: WallTime, changes: &[OrderChange]) {
+        for change in changes.iter().cloned() {
+            match change {
+                OrderChange::Approved { key, order } => {
+                    self.open.retain(|_, order| order.approvals.iter().any(|approval| approval.is_unexpired(at)));
+                    self.open.insert(key, order);
+                }
+                OrderChange::Ended { key } => drop(self.open.remove(&key)),
+                OrderChange::Queued { service, queued } => drop(self.queue.insert(service, queued)),
+                OrderChange::Dequeued { service } => drop(self.queue.remove(&service)),
+            }
+        }
+    }
+}

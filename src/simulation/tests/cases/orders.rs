@@ -1,0 +1,155 @@
+//! Commands that wait for another approver or for their turn.
+
+use super::*;
+use kernel::OrderedMove;
+
+fn guarded(setup: Setup) -> Case {
+    let mut case = Case::new(Setup { mode: Mode::Approve, approvals: 2, ..setup });
+    case.expect_protected(A);
+    case
+}
+
+fn in_outage() -> Case {
+    let mut case = guarded(Setup::default());
+    case.lose(A);
+    case.expect(20, |case| case.pages("answer by") == 1);
+    case
+}
+
+fn failover(name: &str) -> Command {
+    Command::Failover { scenario: name.into(), allow_data_loss: None }
+}
+
+fn switchover(service: &str, to: Option<&str>) -> Command {
+    Command::Switchover { service: Some(service.into()), region: None, except: Vec::new(), to: to.map(Into::into) }
+}
+
+fn starts(case: &mut Case, by: &str, command: Command) -> bool {
+    case.command_by(by, command).expect("accepted").run.is_some()
+}
+
+#[test]
+fn any_two_ways_to_agree_move_the_service() {
+    for (first, second) in (0..3).flat_map(|first| (0..3).map(move |second| (first, second))) {
+        let mut case = in_outage();
+        let approval =
+            Command::Approve { incident: case.incident(), plan_hash: None, epoch: None, allow_data_loss: None };
+        let ways = [failover("shop-a-to-b"), failover("shop@b"), approval];
+        assert!(!starts(&mut case, "ann", ways[first].clone()));
+        assert!(!starts(&mut case, "ann", ways[first].clone()));
+        assert!(starts(&mut case, "bob", ways[second].clone()), "{first} {second}\n{}", case.trace());
+        case.expect_moved(30);
+    }
+}
+
+#[test]
+fn printed_command_is_accepted_after_a_restart() {
+    let of_region = Command::Switchover { service: None, region: Some("a".into()), except: Vec::new(), to: None };
+    for command in [failover("shop-a-to-b"), switchover("shop", None), of_region] {
+        let mut case = guarded(Setup::default());
+        let answer = case.command_by("ann", command).expect("accepted");
+        case.crash();
+        case.run_for(10);
+        assert_eq!(case.engine().open_orders(case.history.player.now())[0].approved_by, ["ann"]);
+        case.command_by("bob", case.commands_in(&answer.text).remove(0)).expect("accepted");
+        case.expect(30, |case| case.serves(SHOP, B));
+    }
+}
+
+#[test]
+fn members_of_a_unit_share_one_order() {
+    let mut case = guarded(Setup { services: 2, shares_database: true, ..Setup::default() });
+    assert!(!starts(&mut case, "ann", switchover("shop", None)));
+    assert!(!starts(&mut case, "bob", failover("shop@b")), "that is another decision");
+    assert!(starts(&mut case, "bob", switchover("store", Some("b"))));
+}
+
+#[test]
+fn denial_ends_an_order() {
+    let mut case = in_outage();
+    assert!(!starts(&mut case, "ann", failover("shop@b")));
+    case.deny();
+    assert!(!starts(&mut case, "bob", failover("shop@b")));
+    case.expect_no_run(10);
+
+    let mut case = guarded(Setup::default());
+    assert!(!starts(&mut case, "ann", switchover("shop", None)));
+    case.command_by("cid", Command::DenyOrders { service: Some("shop".into()) }).expect("accepted");
+    assert!(!starts(&mut case, "bob", switchover("shop", None)));
+}
+
+fn move_after(case: &Case, service: &str, after: &[&str], except: &[&str]) -> Command {
+    let names = |names: &[&str]| names.iter().map(|name| (*name).into()).collect();
+    Command::MoveAfter {
+        scenario: format!("{service}-a-to-b").as_str().into(),
+        kind: OrderedMove::Failover,
+        allow_data_loss: None,
+        after: names(after),
+        since: case.status().epoch,
+        except: names(except),
+    }
+}
+
+#[test]
+fn daemon_starts_a_later_wave_by_itself_also_after_a_restart() {
+    let mut case = guarded(Setup { services: 2, ..Setup::default() });
+    case.lose(A);
+    case.run_for(10);
+    case.step("promote", "takes 5s");
+    let waves = [move_after(&case, "store", &[], &[]), move_after(&case, "shop", &["store"], &[])];
+    for (by, command) in ["ann", "bob"].into_iter().flat_map(|by| waves.clone().map(|command| (by, command))) {
+        case.command_by(by, command).expect("accepted");
+    }
+    case.run_for(2);
+    case.crash();
+    case.expect(60, |case| case.runs_of("shop-failover") == 1);
+    assert!(case.serves(STORE, B), "{}", case.trace());
+    case.expect(60, |case| case.serves(SHOP, B));
+}
+
+#[test]
+fn later_wave_waits_for_the_first_results_after_a_restart() {
+    let mut case = Case::new(Setup { services: 2, database: "", ..Setup::default() });
+    case.reload(|settings| {
+        let slow = settings.probes.iter_mut().find(|probe| probe.name.as_str() == "shop-health-b").expect("a probe");
+        (slow.interval, slow.fast_interval, slow.max_age) =
+            (HumanDuration::secs(60), HumanDuration::secs(60), HumanDuration::secs(200));
+    });
+    case.run_for(130);
+    for command in [move_after(&case, "store", &[], &[]), move_after(&case, "shop", &["store"], &[])] {
+        case.command(command).expect("accepted");
+    }
+    case.crash();
+    case.expect(200, |case| case.runs_of("shop-failover") == 1);
+}
+
+#[test]
+fn later_wave_is_cancelled_with_a_page_if_the_earlier_one_does_not_move() {
+    let mut case = Case::new(Setup { services: 2, ..Setup::default() });
+    case.expect_protected(A);
+    case.command(move_after(&case, "shop", &["store"], &[])).expect("accepted");
+    case.expect_no_run(5);
+    assert_eq!(case.pages("it depends on store, which has not moved"), 1, "{}", case.trace());
+}
+
+#[test]
+fn no_selection_splits_a_unit() {
+    let mut case = guarded(Setup { services: 2, shares_database: true, ..Setup::default() });
+    case.lose(A);
+    case.run_for(10);
+    let (event, except) = (case.status().requests[0].event.clone(), vec![ServiceName::from("shop")]);
+    for command in [
+        move_after(&case, "store", &[], &["shop"]),
+        Command::DenyEvent { event: event.clone(), except: except.clone() },
+        Command::ApproveEvent {
+            event,
+            version: None,
+            except,
+            allow_data_loss: None,
+            allow_unknown_loss: false,
+            overrule_denial: false,
+        },
+    ] {
+        assert!(case.command(command).unwrap_err().message.contains("store cannot move without shop"));
+    }
+}
