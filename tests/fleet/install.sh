@@ -224,9 +224,9 @@ patroni=/var/cache/failoverd/patroni-4.1.5
   --no-deps --target "$patroni" patroni==4.1.5 >&2)
 
 # The tests of the console and the JavaScript linter are Node programs.
-listed=tests/console/package.json
+listed=tests/console/package-lock.json
 cmp -s "$listed" "$cache/node/installed.json" && exit 0
 say "installing the packages of tests/console"
-install -D -m 644 "$listed" "$cache/node/package.json"
-npm install --prefix "$cache/node" --ignore-scripts --no-audit --no-fund --loglevel error >&2
+install -D -m 644 -t "$cache/node" tests/console/package.json "$listed"
+npm ci --prefix "$cache/node" --ignore-scripts --no-audit --no-fund --loglevel error >&2
 cp "$listed" "$cache/node/installed.json"
