@@ -4,6 +4,7 @@
 #   SIGNING_KEY=FILE  signs with this SSH key (`ssh-keygen -Y`); without it nothing is signed, and it says so
 #   BINARY=FILE       packs this program, in place of building one
 #   ALSO=FOLDER       adds these files, such as a package that was built on another architecture
+#   FAILOVERD_MANUAL_URL=URL  where docs/ is published, for the links in pages, alerts and units
 set -euo pipefail
 cd "$(dirname "$0")/.."
 export PATH="$PATH:$HOME/.cargo/bin:$HOME/.cache/failoverd/bin:$HOME/.cache/failoverd/helm/bin"

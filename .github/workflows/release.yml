@@ -7,6 +7,10 @@ on:
 permissions:
   contents: read
 
+env:
+  # Pages, alerts and units link to the manual of their own version.
+  FAILOVERD_MANUAL_URL: ${{ github.server_url }}/${{ github.repository }}/blob/${{ github.ref_name }}/docs
+
 jobs:
   # For small Graviton machines, such as that of `failoverd iam --cloudformation`.
   arm:

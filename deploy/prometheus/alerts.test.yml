@@ -42,7 +42,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, service: shop}
             exp_annotations:
-              manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-plan-is-not-ready"
+              manual: "file:///usr/share/doc/failoverd/on-call.md#a-plan-is-not-ready"
               summary: "shop: by what runs and drills took, it recovers in 16m 0s, which is above its RTO."
               action: "failoverd plan shop names the steps; make them quicker, or the objective honest."
       - eval_time: 11m
@@ -50,7 +50,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, instance: a, plan: failover, target: staging, verdict: failed}
             exp_annotations:
-              manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-run-has-started-or-failed"
+              manual: "file:///usr/share/doc/failoverd/on-call.md#a-run-has-started-or-failed"
               summary: "The drill of failover on staging failed: the real thing may fail as well."
               action: "failoverd drill --list; failoverd runs RUN"
 
@@ -66,7 +66,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, instance: a, probe: api}
             exp_annotations:
-              manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-probe-is-unknown-down-or-flapping"
+              manual: "file:///usr/share/doc/failoverd/on-call.md#a-probe-is-unknown-down-or-flapping"
               summary: "Probe api goes up and down again and again: a scenario that needs it to be down holds."
               action: "failoverd status; look at the target, and at the network to it."
 
@@ -82,7 +82,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, instance: a, switch: us-east-1}
             exp_annotations:
-              manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#the-daemon-needs-you"
+              manual: "file:///usr/share/doc/failoverd/on-call.md#the-daemon-needs-you"
               summary: "The setting of the health switch us-east-1 cannot be read: checkers are answered 503."
               action: "The log names its file: put it right, or delete it to begin with its initial state."
       - {eval_time: 3m, alertname: FailoverdHealthSwitchUnknown}
@@ -97,7 +97,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: failoverd, instance: a}
             exp_annotations: &down
-              manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#the-daemon-needs-you"
+              manual: "file:///usr/share/doc/failoverd/on-call.md#the-daemon-needs-you"
               summary: "failoverd does not answer: nobody watches the primary region."
               action: "systemctl status failoverd; journalctl -u failoverd. Until it is back, fail over by the runbook."
       - eval_time: 12m
@@ -132,7 +132,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, instance: a}
             exp_annotations:
-              manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#the-daemon-needs-you"
+              manual: "file:///usr/share/doc/failoverd/on-call.md#the-daemon-needs-you"
               summary: "failoverd's main loop has not come round for 2m 30s."
               action: "The watchdog restarts it; if this goes on, restart it by hand."
       - {eval_time: 4m, alertname: FailoverdDecisionDue}
@@ -141,7 +141,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, service: shop}
             exp_annotations:
-              manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#you-are-asked-to-approve"
+              manual: "file:///usr/share/doc/failoverd/on-call.md#you-are-asked-to-approve"
               summary: "shop: 1m 40s are left to decide, or the RTO is missed."
               action: "failoverd approve, or failoverd deny."
       - {eval_time: 7m, alertname: FailoverdObjectiveMissed}
@@ -150,7 +150,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, service: shop}
             exp_annotations:
-              manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-service-is-down"
+              manual: "file:///usr/share/doc/failoverd/on-call.md#a-service-is-down"
               summary: "shop: the recovery-time objective is missed."
               action: "failoverd status"
 
@@ -168,7 +168,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, service: shop}
             exp_annotations:
-              manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#nobody-has-responded"
+              manual: "file:///usr/share/doc/failoverd/on-call.md#nobody-has-responded"
               summary: "shop: nobody has answered within the time that its severity allows."
               action: "failoverd ack"
       - {eval_time: 1m15s, alertname: FailoverdStatusUpdateLate}
@@ -177,7 +177,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, instance: a, scenario: outage}
             exp_annotations:
-              manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#the-daemon-needs-you"
+              manual: "file:///usr/share/doc/failoverd/on-call.md#the-daemon-needs-you"
               summary: "outage: people wait for an update for 1m 30s."
               action: "failoverd status; failoverd notices"
       - {eval_time: 1m45s, alertname: FailoverdNoticeGivenUp}
@@ -186,7 +186,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, instance: a, route: pager, result: given_up}
             exp_annotations:
-              manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#the-daemon-needs-you"
+              manual: "file:///usr/share/doc/failoverd/on-call.md#the-daemon-needs-you"
               summary: "A notice for the route pager was given up: somebody was not told."
               action: "failoverd notices"
       - eval_time: 2m
@@ -194,7 +194,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, instance: a, follow_up: post-mortem}
             exp_annotations:
-              manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-task-is-open"
+              manual: "file:///usr/share/doc/failoverd/on-call.md#a-task-is-open"
               summary: "2 follow-ups of the kind post-mortem are overdue."
               action: "failoverd follow-up list; failoverd follow-up done INCIDENT post-mortem"
   - name: a service that is unprotected for changing reasons, and one that only alerts
@@ -210,7 +210,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, service: shop}
             exp_annotations:
-              manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-service-is-unprotected"
+              manual: "file:///usr/share/doc/failoverd/on-call.md#a-service-is-unprotected"
               summary: "shop could not be failed over now."
               action: "failoverd services names the reason."
   - name: a plan that is not ready, and one that nobody has looked at
@@ -230,7 +230,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, instance: a, plan: failover, verdict: not_ready}
             exp_annotations:
-              manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-plan-is-not-ready"
+              manual: "file:///usr/share/doc/failoverd/on-call.md#a-plan-is-not-ready"
               summary: "Plan failover could not be carried out now."
               action: "failoverd readiness failover"
       - {eval_time: 100m, alertname: FailoverdReadinessUnknown}
@@ -239,7 +239,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, instance: a, plan: other, verdict: unknown}
             exp_annotations:
-              manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-plan-is-not-ready"
+              manual: "file:///usr/share/doc/failoverd/on-call.md#a-plan-is-not-ready"
               summary: "For two hours nobody could tell whether plan other could be carried out."
               action: "failoverd readiness other names what could not be looked at; often a right."
       - {eval_time: 60m, alertname: FailoverdReadinessOld}
@@ -248,7 +248,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, instance: a}
             exp_annotations:
-              manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-plan-is-not-ready"
+              manual: "file:///usr/share/doc/failoverd/on-call.md#a-plan-is-not-ready"
               summary: "A plan was last looked at 1h 10m 0s ago."
               action: "failoverd readiness --now; with a longer readiness.every, change this alert."
   - name: several daemons of which nobody leads, and one that is cut off
@@ -263,7 +263,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, instance: a}
             exp_annotations:
-              manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#the-cluster-needs-you"
+              manual: "file:///usr/share/doc/failoverd/on-call.md#the-cluster-needs-you"
               summary: "As a sees it, no member leads: no failover is started."
               action: "failoverd members; look at the etcd cluster."
       - {eval_time: 6m, alertname: FailoverdStateStoreOutOfReach}
@@ -272,7 +272,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, instance: b}
             exp_annotations:
-              manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#the-cluster-needs-you"
+              manual: "file:///usr/share/doc/failoverd/on-call.md#the-cluster-needs-you"
               summary: "b cannot use the state store, and cannot take over."
               action: "failoverd members on that machine says why."
   - name: a lost region is one alert, until one service is left down, and then one about its standbys

@@ -22,7 +22,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#the-daemon-needs-you"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#the-daemon-needs-you"
           summary: "failoverd does not answer: nobody watches the primary region."
           action: "systemctl status failoverd; journalctl -u failoverd. Until it is back, fail over by the runbook."
 
@@ -31,7 +31,7 @@ groups:
         for: 30s
         labels: {severity: page}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#the-daemon-needs-you"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#the-daemon-needs-you"
           summary: "failoverd's main loop has not come round for {{ $value | humanizeDuration }}."
           action: "The watchdog restarts it; if this goes on, restart it by hand."
 
@@ -39,7 +39,7 @@ groups:
         expr: failoverd_in_doubt == 1
         labels: {severity: page}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#the-daemon-needs-you"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#the-daemon-needs-you"
           summary: "failoverd cannot trust its storage or its clock, and starts nothing new."
           action: "failoverd status says what is in doubt; look at the disk and the kernel's log."
 
@@ -47,7 +47,7 @@ groups:
         expr: job_region:failoverd_services_down:several
         labels: {severity: page}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-service-is-down"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#a-service-is-down"
           summary: "{{ $labels.region }} is down for {{ $value }} services."
           action: "failoverd status"
 
@@ -57,7 +57,7 @@ groups:
         for: 30s
         labels: {severity: page}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-service-is-down"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#a-service-is-down"
           summary: "{{ $labels.service }} is down."
           action: "failoverd status; failoverd explain {{ $labels.service }}"
 
@@ -67,7 +67,7 @@ groups:
           or (min by (job, region) (failoverd_service_decide_by_timestamp_seconds - time() < 120) and on (job, region) job_region:failoverd_services_down:several)
         labels: {severity: page}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#you-are-asked-to-approve"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#you-are-asked-to-approve"
           summary: "{{ or $labels.service $labels.region }}: {{ $value | humanizeDuration }} are left to decide, or the RTO is missed."
           action: "failoverd approve, or failoverd deny."
 
@@ -78,7 +78,7 @@ groups:
           or (min by (job, region) (failoverd_service_deadline_timestamp_seconds < time()) and on (job, region) job_region:failoverd_services_down:several)
         labels: {severity: page}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-service-is-down"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#a-service-is-down"
           summary: "{{ or $labels.service $labels.region }}: the recovery-time objective is missed."
           action: "failoverd status"
 
@@ -86,7 +86,7 @@ groups:
         expr: max by (job, service, procedure) (failoverd_service_run{state="stopped"})
         labels: {severity: page}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-run-has-stopped"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#a-run-has-stopped"
           summary: "{{ $labels.service }}: the {{ $labels.procedure }} stands still and waits for a person."
           action: "failoverd status names the step; then retry, skip or abort."
 
@@ -95,7 +95,7 @@ groups:
         for: 2m
         labels: {severity: page}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#the-daemon-needs-you"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#the-daemon-needs-you"
           summary: "{{ $value }} notices wait for the route {{ $labels.route }}: failoverd may be paging nobody."
           action: "failoverd status; look at the notify routes."
 
@@ -107,7 +107,7 @@ groups:
           or max by (job, scenario) (failoverd_response_overdue == 1 unless on (job, scenario) failoverd_scenario_info)
         labels: {severity: page}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#nobody-has-responded"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#nobody-has-responded"
           summary: "{{ or $labels.service $labels.region $labels.scenario }}: nobody has answered within the time that its severity allows."
           action: "failoverd ack"
 
@@ -115,7 +115,7 @@ groups:
         expr: time() - failoverd_status_update_due_timestamp_seconds > 60
         labels: {severity: ticket}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#the-daemon-needs-you"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#the-daemon-needs-you"
           summary: "{{ $labels.scenario }}: people wait for an update for {{ $value | humanizeDuration }}."
           action: "failoverd status; failoverd notices"
 
@@ -123,7 +123,7 @@ groups:
         expr: increase(failoverd_notifications_total{result="given_up"}[1h]) > 0
         labels: {severity: page}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#the-daemon-needs-you"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#the-daemon-needs-you"
           summary: "A notice for the route {{ $labels.route }} was given up: somebody was not told."
           action: "failoverd notices"
 
@@ -131,7 +131,7 @@ groups:
         expr: failoverd_follow_ups_overdue > 0
         labels: {severity: ticket}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-task-is-open"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#a-task-is-open"
           summary: "{{ $value }} follow-ups of the kind {{ $labels.follow_up }} are overdue."
           action: "failoverd follow-up list; failoverd follow-up done INCIDENT {{ $labels.follow_up }}"
 
@@ -139,7 +139,7 @@ groups:
         expr: failoverd_health_switch < 0
         labels: {severity: page}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#the-daemon-needs-you"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#the-daemon-needs-you"
           summary: "The setting of the health switch {{ $labels.switch }} cannot be read: checkers are answered 503."
           action: "The log names its file: put it right, or delete it to begin with its initial state."
 
@@ -148,7 +148,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-probe-is-unknown-down-or-flapping"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#a-probe-is-unknown-down-or-flapping"
           summary: "failoverd is cut off itself: it sees nothing and will not act."
           action: "Check the network of its host."
 
@@ -157,7 +157,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-probe-is-unknown-down-or-flapping"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#a-probe-is-unknown-down-or-flapping"
           summary: "Probe {{ $labels.probe }} has not been able to look for five minutes."
           action: "failoverd status names the cause; often a credential or a resolver."
 
@@ -166,7 +166,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-probe-is-unknown-down-or-flapping"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#a-probe-is-unknown-down-or-flapping"
           summary: "Probe {{ $labels.probe }} goes up and down again and again: a scenario that needs it to be down holds."
           action: "failoverd status; look at the target, and at the network to it."
 
@@ -175,7 +175,7 @@ groups:
         for: 2h
         labels: {severity: ticket}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#the-daemon-needs-you"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#the-daemon-needs-you"
           summary: "failoverd has been paused for two hours: no failover will be started."
           action: "failoverd resume"
 
@@ -186,7 +186,7 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-plan-is-not-ready"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#a-plan-is-not-ready"
           summary: "{{ $labels.service }}: the plan takes longer ({{ $value | humanizeDuration }}) than its RTO allows."
           action: "failoverd check; make the plan shorter, or the objective honest."
 
@@ -197,7 +197,7 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-plan-is-not-ready"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#a-plan-is-not-ready"
           summary: "{{ $labels.service }}: by what runs and drills took, it recovers in {{ $value | humanizeDuration }}, which is above its RTO."
           action: "failoverd plan {{ $labels.service }} names the steps; make them quicker, or the objective honest."
 
@@ -205,7 +205,7 @@ groups:
         expr: time() - failoverd_drill_last_timestamp_seconds{verdict="failed"} < 86400
         labels: {severity: ticket}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-run-has-started-or-failed"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#a-run-has-started-or-failed"
           summary: "The drill of {{ $labels.plan }} on {{ $labels.target }} failed: the real thing may fail as well."
           action: "failoverd drill --list; failoverd runs RUN"
 
@@ -213,7 +213,7 @@ groups:
         expr: time() - max by (job, plan) (failoverd_backup_verified_timestamp_seconds) > 2 * 86400
         labels: {severity: ticket}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-run-has-started-or-failed"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#a-run-has-started-or-failed"
           summary: "The newest backup that {{ $labels.plan }} has proved is {{ $value | humanizeDuration }} old."
           action: "failoverd drill --list; failoverd runs. For backups that are not daily, change this alert."
 
@@ -222,7 +222,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-service-is-unprotected"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#a-service-is-unprotected"
           summary: "{{ $labels.service }}: a failover now would lose {{ $value | humanizeDuration }} of data, above the RPO."
           action: "Look at the replication; an automatic failover would be held."
 
@@ -232,7 +232,7 @@ groups:
         for: 30s
         labels: {severity: page}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#two-primaries"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#two-primaries"
           summary: "{{ $labels.service }}: two servers take writes, and what goes to one is missing on the other."
           action: "Fence one of them now; failoverd status names them."
 
@@ -240,7 +240,7 @@ groups:
         expr: increase(failoverd_loss_underpredicted_total[1h]) > 0
         labels: {severity: page}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#something-happened-once"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#something-happened-once"
           summary: "A failover lost more data than was predicted."
           action: "Keep the old primary until somebody has looked at it; failoverd runs RUN has both figures."
 
@@ -248,7 +248,7 @@ groups:
         expr: changes(process_start_time_seconds[15m]) > 2 and on (job, instance) (process_start_time_seconds{job="failoverd"} or failoverd_build_info)
         labels: {severity: ticket}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#the-daemon-needs-you"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#the-daemon-needs-you"
           summary: "failoverd restarted {{ $value }} times within 15 minutes."
           action: "journalctl -u failoverd"
 
@@ -256,7 +256,7 @@ groups:
         expr: increase(failoverd_config_reloads_total{result="refused"}[15m]) > 0
         labels: {severity: ticket}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#the-daemon-needs-you"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#the-daemon-needs-you"
           summary: "A new configuration was refused; the old one stays in force."
           action: "failoverd check"
 
@@ -264,7 +264,7 @@ groups:
         expr: delta(failoverd_journal_records[1d]) > 5000
         labels: {severity: ticket}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-probe-is-unknown-down-or-flapping"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#a-probe-is-unknown-down-or-flapping"
           summary: "The journal has grown by {{ $value | humanize }} records in a day: something changes all the time."
           action: "failoverd incidents shows what; often a probe that flaps."
 
@@ -273,7 +273,7 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#the-daemon-needs-you"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#the-daemon-needs-you"
           summary: "Writing the journal takes {{ $value | humanizeDuration }}: every step of a failover waits for it."
           action: "Look at the disk of the state directory."
 
@@ -282,7 +282,7 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-service-is-unprotected"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#a-service-is-unprotected"
           summary: "{{ $labels.region }} is down as a standby of {{ $value }} services."
           action: "failoverd services"
 
@@ -295,7 +295,7 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-service-is-unprotected"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#a-service-is-unprotected"
           summary: "{{ $labels.service }} could not be failed over now."
           action: "failoverd services names the reason."
 
@@ -305,7 +305,7 @@ groups:
         for: 15m
         labels: {severity: ticket}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-plan-is-not-ready"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#a-plan-is-not-ready"
           summary: "Plan {{ $labels.plan }} could not be carried out now."
           action: "failoverd readiness {{ $labels.plan }}"
 
@@ -314,7 +314,7 @@ groups:
         for: 2h
         labels: {severity: ticket}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-plan-is-not-ready"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#a-plan-is-not-ready"
           summary: "For two hours nobody could tell whether plan {{ $labels.plan }} could be carried out."
           action: "failoverd readiness {{ $labels.plan }} names what could not be looked at; often a right."
 
@@ -323,7 +323,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-plan-is-not-ready"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#a-plan-is-not-ready"
           summary: "A plan was last looked at {{ $value | humanizeDuration }} ago."
           action: "failoverd readiness --now; with a longer readiness.every, change this alert."
 
@@ -332,7 +332,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#the-cluster-needs-you"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#the-cluster-needs-you"
           summary: "As {{ $labels.instance }} sees it, no member leads: no failover is started."
           action: "failoverd members; look at the etcd cluster."
 
@@ -341,6 +341,6 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#the-cluster-needs-you"
+          manual: "file:///usr/share/doc/failoverd/on-call.md#the-cluster-needs-you"
           summary: "{{ $labels.instance }} cannot use the state store, and cannot take over."
           action: "failoverd members on that machine says why."

@@ -15,7 +15,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, instance: a}
             exp_annotations:
-              manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-probe-is-unknown-down-or-flapping"
+              manual: "file:///usr/share/doc/failoverd/on-call.md#a-probe-is-unknown-down-or-flapping"
               summary: "The journal has grown by 14.4k records in a day: something changes all the time."
               action: "failoverd incidents shows what; often a probe that flaps."
 
@@ -30,6 +30,6 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, plan: test-backup}
             exp_annotations:
-              manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-run-has-started-or-failed"
+              manual: "file:///usr/share/doc/failoverd/on-call.md#a-run-has-started-or-failed"
               summary: "The newest backup that test-backup has proved is 2d 1h 0m 0s old."
               action: "failoverd drill --list; failoverd runs. For backups that are not daily, change this alert."

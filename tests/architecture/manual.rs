@@ -76,7 +76,7 @@ fn pages_and_alert_rules_name_sections_of_the_on_call_page() {
     assert_eq!(BTreeSet::from_iter(of_pages), sections);
 
     let rules = crate::read("deploy/prometheus/alerts.yml");
-    let of_rules = find(r#"manual: "https://.*/docs/on-call.md#(.*)""#, &rules);
+    let of_rules = find(r#"manual: "file:///usr/share/doc/failoverd/on-call.md#(.*)""#, &rules);
     assert_eq!(of_rules.len(), rules.matches("- alert:").count(), "a rule names no section");
     assert!(of_rules.iter().all(|section| sections.contains(section)), "{of_rules:?}");
 }
