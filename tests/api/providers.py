@@ -1,4 +1,4 @@
-"""Runs each recipe of docs/single-sign-on.md, with only its issuer and secret replaced, on the provider's claims."""
+"""Runs each recipe of docs/console.md, with only its issuer and secret replaced, on the provider's claims."""
 
 import json
 import re
@@ -12,7 +12,7 @@ daemon.configure(base).start()
 
 
 def follow_recipe(heading, edit=lambda recipe: recipe):
-    manual = (ROOT / "docs/single-sign-on.md").read_text()
+    manual = (ROOT / "docs/console.md").read_text()
     recipe = re.search(rf"## {heading}\n.*?```toml\n(.*?)```", manual, re.DOTALL)[1]
     recipe = re.sub(r"(?m)^issuer .*", f'issuer = "{provider.url}"', recipe)
     daemon.reload(base + edit(re.sub(r"(?m)^client_secret .*", 'client_secret.env = "SECRET"', recipe)))

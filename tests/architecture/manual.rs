@@ -5,8 +5,20 @@ use std::path::Path;
 
 use regex::Regex;
 
-/// Pages that released configuration files name. They only lead to their successors, so the index leaves them out.
-const MOVED: [&str; 2] = ["quorum.md", "several-daemons.md"];
+/// Pages that released files name. They only lead to their successors, so the index leaves them out.
+const MOVED: [&str; 11] = [
+    "actions.md",
+    "manual-override.md",
+    "plans.md",
+    "postgresql-agent.md",
+    "postgresql-routine.md",
+    "quorum.md",
+    "scenarios.md",
+    "second-faults.md",
+    "several-daemons.md",
+    "single-sign-on.md",
+    "targets.md",
+];
 
 /// Returns the link anchor of a heading.
 fn heading_anchor(heading: &str) -> String {
@@ -18,7 +30,7 @@ fn heading_anchor(heading: &str) -> String {
 fn readme_is_short_and_manual_has_no_dead_links() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut pages = vec![root.join("README.md")];
-    for dir in ["docs", "docs/reference"] {
+    for dir in ["docs", "docs/procedures", "docs/reference"] {
         let entries = std::fs::read_dir(root.join(dir)).unwrap().map(|entry| entry.unwrap().path());
         pages.extend(entries.filter(|path| path.is_file()));
     }
@@ -50,7 +62,7 @@ fn readme_is_short_and_manual_has_no_dead_links() {
     }
     assert!(dead.is_empty(), "{dead:#?}");
     for name in MOVED {
-        assert!(pages.contains(&root.join("docs").join(name)), "released configuration files name docs/{name}");
+        assert!(pages.contains(&root.join("docs").join(name)), "released files name docs/{name}");
     }
 }
 

@@ -222,7 +222,7 @@ def examples(terminal: Terminal) -> None:
     terminal.run("failoverd pause; redis-cli -p 7001 shutdown")
     terminal.follow(*blocks("troubleshooting", "console"))
     terminal.run("failoverd resume")
-    for block in [in_outage, *blocks("probes", "console"), *blocks("approvals", "console")]:
+    for block in [in_outage, *blocks("probes", "console"), blocks("approvals", "console")[0]]:
         terminal.follow(block)
     terminal.follow(*blocks("switchover", "console"))
 
@@ -231,14 +231,15 @@ def files(terminal: Terminal) -> None:
     """Checks the examples that need no daemon, on the first file of their page."""
     terminal.add_failoverd()
     databases = ["rds", "aurora", "postgresql", "patroni", "cloudnativepg", "mysql", "redis"]
-    for page in [*databases, "compute", "regional-outages", "scenarios", "plans", "actions", "permissions"]:
+    procedures = ["procedures/scenarios", "procedures/plans", "procedures/actions"]
+    for page in [*databases, "compute", "regional-outages", *procedures, "permissions"]:
         terminal.write("failoverd.toml", blocks("rds" if page == "permissions" else page, "toml")[0])
-        terminal.follow(*blocks(page, "console"))
+        terminal.follow(blocks(page, "console")[0])
     terminal.follow(*blocks("high-availability#Set up three members", "console"))
 
     # The plan cannot reach its targets here, which only the column that the page leaves out shows.
-    terminal.write("failoverd.toml", blocks("targets", "toml")[0])
-    terminal.follow(*blocks("targets", "console"), fails=True)
+    terminal.write("failoverd.toml", blocks("procedures/targets", "toml")[0])
+    terminal.follow(*blocks("procedures/targets", "console"), fails=True)
 
     terminal.write("failoverd.toml", blocks("rds", "toml")[0])
     terminal.write("failoverd.test.toml", *blocks("testing#Test files", "toml test"))
@@ -279,8 +280,8 @@ def second_faults(terminal: Terminal) -> None:
     terminal.expect("failoverd reprotect shop --watch", "DONE")
     terminal.expect("failoverd services", "east (ready)")
     terminal.run("redis-cli -p 7002 shutdown")
-    terminal.expect("cat pages", *blocks("second-faults", "text page"))
-    terminal.follow(*blocks("second-faults", "console"))
+    terminal.expect("cat pages", *blocks("decisions#Second faults", "text page"))
+    terminal.follow(*blocks("decisions#Second faults", "console"))
 
 
 def drills(terminal: Terminal) -> None:
@@ -355,10 +356,10 @@ def postgresql_agent(terminal: Terminal) -> None:
     terminal.run("failoverd reprotect shop --watch")
     [copy] = (terminal.home / "east/main.failoverd-stranded").iterdir()
     values = {"/var/lib/postgresql/15/main.failoverd-stranded/TIME": str(copy)}
-    terminal.expect("cat pages", fill(*blocks("postgresql-agent", "text page"), values))
+    terminal.expect("cat pages", fill(*blocks("postgresql#The agent", "text page"), values))
     # The copy admits only its owner, who may not write to the default directory of sockets here.
     terminal.run(f"unset PGUSER; echo \"unix_socket_directories = '$HOME'\" >>{copy}/postgresql.conf")
-    terminal.follow(fill(*blocks("postgresql-agent", "console"), values))
+    terminal.follow(fill(*blocks("postgresql#The agent", "console"), values))
 
 
 def getting_started(terminal: Terminal) -> None:
@@ -385,11 +386,11 @@ def ci(terminal: Terminal) -> None:
 
 def manual_override(terminal: Terminal) -> None:
     terminal.start_service()
-    terminal.write("conf.d/page.toml", *blocks("manual-override", "toml"))
+    terminal.write("conf.d/page.toml", *blocks("approvals#Manual override", "toml"))
     terminal.start_daemon()
     # A double of `systemctl kill --kill-who=main --signal=NAME`. It leaves the time that a reader needs to type.
     terminal.run('systemctl() { kill -s "${3#--signal=}" $daemon; sleep 1; }')
-    pause, api, signals, failover = blocks("manual-override", "sh", "console")
+    pause, api, signals, failover = blocks("approvals#Manual override", "sh", "console")
     terminal.follow(pause)
     terminal.follow(api.replace("/run/failoverd", "$HOME"))
     terminal.expect("failoverd status", "PAUSED")

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# postgresql_routine.sh BINARY|PACKAGE: docs/postgresql-routine.md, on Debian's clusters under a real systemd.
+# postgresql_routine.sh BINARY|PACKAGE: "Routine work" of docs/postgresql.md, on Debian's clusters under a real systemd.
 # It begins with the units and scripts of the last release around the same program.
 set -euo pipefail
 here="$(dirname "$(realpath "$0")")" work="$(mktemp -d)"
