@@ -86,4 +86,4 @@ jobs:
       - env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
-        run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "Read docs/upgrade.md first." ./*
+        run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "Read docs/CHANGELOG.md and docs/upgrade.md first." ./*
