@@ -17,8 +17,9 @@ use super::targets::compare_targets;
 use super::{accepted, dependencies, keys};
 use crate::config::expand::moves_database_record;
 use kernel::model::{
-    ActionSpec, Arguments, Aspect, DependencyLocation, Epoch, Finding, HumanDuration, Plan, PlanName, PlanReadiness,
-    ProbeName, Readiness, Reference, RegionName, RunKind, Step, StepCheck, StepGuard, StepReadiness, WallTime, Work,
+    ActionSpec, Arguments, Aspect, DependencyLocation, Epoch, Finding, HumanDuration, Mode, Plan, PlanName,
+    PlanReadiness, ProbeName, Readiness, Reference, RegionName, RunKind, Step, StepCheck, StepGuard, StepReadiness,
+    WallTime, Work,
 };
 use kernel::plan::ancestors;
 use kernel::report::readiness::{
@@ -100,6 +101,12 @@ impl Evaluator {
         excuse_suspended_controllers(plan, &mut steps);
         drop_other_rules(config, plan, &mut steps);
         excuse_optional_parts(plan, &mut steps);
+        let is_alert_only = |status: &StatusView| {
+            config.scenarios_naming(&plan.name).all(|scenario| scenario.mode.max(status.mode) == Mode::AlertOnly)
+        };
+        if status.is_some_and(is_alert_only) && config.scenarios_naming(&plan.name).next().is_some() {
+            accepted::postpone_read_only(&mut steps);
+        }
         compare_targets(config, plan, status, &mut steps);
         let mut scenarios =
             config.scenarios_naming(&plan.name).filter(|scenario| scenario.plan.as_ref() == Some(&plan.name));
@@ -215,7 +222,7 @@ impl Evaluator {
     }
 
     async fn check_action(&self, config: &ReadinessConfig, step: &Step, spec: &ActionSpec) -> StepCheck {
-        let subject = step.program_label().unwrap_or_else(|| spec.target.clone());
+        let subject = step.label().unwrap_or_else(|| spec.target.clone());
         let action = match providers::registry::build(spec, &self.clients) {
             Ok(action) => action,
             Err(error) => {

@@ -274,6 +274,7 @@ impl From<Facts> for ProbeFacts {
             to_replay: view.to_replay,
             replay_time: None,
             ttl: None,
+            replication_error: None,
             synchronous: view.synchronous,
             waits_for: view.waits_for,
             follower: view.follower,

@@ -15,7 +15,7 @@ use crate::decide::guards::target::{StandbyApplication, lacks_only_application, 
 use crate::decide::outlook::predict_outlook;
 use crate::decide::placement::advice::{advise, cost_of, with_other_choices};
 use crate::decide::placement::member::{ACTIVE, Database, OutageStage, Replication, Router, Writes};
-use crate::decide::placement::observe::fault::unproven_benefit;
+use crate::decide::placement::observe::fault::{lossless_plan, unproven_benefit};
 use crate::decide::placement::observe::servers::awaits_any_result;
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::policy::{effective_mode, plan_duration};
@@ -62,23 +62,23 @@ pub(crate) fn decide(
         return (PolicyDecision::Hold(reason), wake);
     }
     let mode = effective_mode(inputs.settings, inputs.ledger, scenario);
-    if mode == Mode::AlertOnly {
-        return (PolicyDecision::Alert, wake);
-    }
+
     // S4: without a quorum, only an approval starts a run.
     let lacks_quorum = inputs.decider.scenarios[index].lacks_quorum;
     let approved = current_authorization(inputs, now, scenario, incident).is_some();
     // S18: nor does anything else start a move that may not help.
     let doubt = unproven_benefit(inputs, now, index);
     let needs_approver = lacks_quorum || doubt.is_some() || awaits_response(inputs, index, incident);
-    if approved || (mode == Mode::Auto && !needs_approver) {
+    if approved || (mode != Mode::Approve && !needs_approver) {
         return (act(inputs, now, scenario), wake);
     }
     let remaining = time_to_answer(inputs, now, scenario, incident);
-    if !remaining.is_zero() {
+    if !remaining.is_zero() && mode != Mode::AlertOnly {
         return (PolicyDecision::AskApproval { until: now.wall + remaining }, Some(now.mono + remaining));
     }
-    match (scenario.on_no_answer, doubt) {
+    // In mode `alert-only` nobody is asked, and the decision names what `auto` would have asked about.
+    let on_no_answer = if mode == Mode::AlertOnly { OnNoAnswer::Failover } else { scenario.on_no_answer };
+    match (on_no_answer, doubt) {
         _ if lacks_quorum => (
             PolicyDecision::Hold(Hold::NoQuorum { why: inputs.monitor.describe_no_quorum(&scenario.when, now.mono) }),
             wake,
@@ -262,7 +262,16 @@ pub(crate) fn decide_and_record(
     let is_new = incident.policy_decision.as_ref().map(decision_key) != Some(decision_key(&decision));
     let acts = !matches!(decision, PolicyDecision::Hold(_));
     let choice = (is_new && acts).then(|| explain_choice(cx.inputs(), now, index, incident)).flatten();
-    let outlook = (is_new && acts).then(|| predict_outlook(cx.inputs(), now, scenario, &id));
+    // No run will say which move it would have been.
+    let is_first_alert = decision == PolicyDecision::Alert && incident.would_act.is_none();
+    let switchover = is_first_alert.then(|| lossless_plan(cx.inputs(), now, index)).flatten();
+    let outlook = (is_new && acts).then(|| predict_outlook(cx.inputs(), now, scenario, &id, switchover.as_ref()));
+    if let Some(plan) = switchover {
+        let (incident, scenario) = (id.clone(), scenario.name.clone());
+        if !cx.commit(now, JournalEntry::IncidentRetargeted { incident, scenario, plan: Some(plan.name) }) {
+            return None;
+        }
+    }
     let state = &mut cx.decider.scenarios[index];
     state.wake = state.wake.into_iter().chain(wake).min();
     let entry = JournalEntry::Decided { incident: id.clone(), decision: decision.clone(), choice, outlook };

@@ -226,6 +226,7 @@ pub(crate) fn close_incident(cx: &mut DecideContext<'_>, now: Now, index: Scenar
             let has_moved = scenario.regions.is_some() && is_dormant(ledger, scenario);
             let reason = match roles {
                 Some(roles) if has_moved => Closure::Moved { service: &scenario.service, to: roles.active.clone() },
+                _ if scenario.declared_direction().is_some() => Closure::Recovered { service: &scenario.service },
                 _ => Closure::ConditionOver(&scenario.when),
             };
             close_with_reason(cx, now, index, scenario, &reason);

@@ -406,9 +406,7 @@ fn run_report(run: &RunLedger, records: &[&ChainLink]) -> RunReport {
     let step = |(definition, ledger): (&crate::model::Step, &crate::journal::state::run::StepLedger)| {
         let (state, detail) = describe_step_state(&ledger.state);
         let (kind, target) = match &definition.work {
-            Work::Action(spec) => {
-                (spec.kind.to_string(), definition.program_label().unwrap_or_else(|| spec.target.clone()))
-            }
+            Work::Action(spec) => (spec.kind.to_string(), definition.label().unwrap_or_else(|| spec.target.clone())),
             other => (other.kind().to_string(), String::new()),
         };
         let began = records.iter().map(|chained| &chained.record).find(|record| {

@@ -28,6 +28,10 @@ impl fmt::Display for Advice {
 #[derive(Clone, Debug)]
 pub(crate) enum Suggestion {
     Choose(Offer),
+    /// The commands that follow are refused in mode `alert-only`.
+    RaiseMode,
+    /// Make a MySQL primary writable by hand.
+    EndReadOnly,
     /// Use the hold's own remedy.
     EndHold {
         hold: Hold,
@@ -68,6 +72,12 @@ impl fmt::Display for Suggestion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Choose(offer) => offer.fmt(f),
+            Self::RaiseMode => {
+                f.write_str("The mode is alert-only, so the next commands need `failoverd mode approve` first")
+            }
+            Self::EndReadOnly => {
+                f.write_str("It has restarted read-only. To end that, run `SET GLOBAL read_only = 0` on it")
+            }
             Self::EndHold { hold, incident } => f.write_str(&hold.remedy(incident).unwrap_or_default()),
             Self::AcceptGrowingLoss { incident, loss } => f.write_str(&accept_loss(incident, *loss, true)),
             Self::ApproveAnyway { incident } => write!(f, "To fail over all the same: `failoverd approve {incident}`"),

@@ -143,6 +143,9 @@ impl fmt::Display for PrecheckFailure {
 #[derive(Debug)]
 pub(crate) enum Closure<'a> {
     ConditionOver(&'a Condition),
+    Recovered {
+        service: &'a ServiceName,
+    },
     Moved {
         service: &'a ServiceName,
         to: RegionName,
@@ -158,6 +161,7 @@ impl fmt::Display for Closure<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::ConditionOver(condition) => write!(f, "the condition is no longer met: {condition}"),
+            Self::Recovered { service } => write!(f, "{service} passes its checks again"),
             Self::Moved { service, to } => write!(f, "{service} runs in {to} now"),
             Self::NewOutage => f.write_str("the service was brought back, and what is down now is a new outage"),
             Self::NewFaults(faults) => {

@@ -1,7 +1,7 @@
 //! `failoverd scorecard`: the decisions of alert-only mode, and their grades.
 
 use std::io::IsTerminal;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 
@@ -9,10 +9,13 @@ use crate::cli::context::{Context, DEFAULT_ROW_LIMIT, now, state_file};
 use crate::cli::exit::{Failure, print, print_json, print_verbatim};
 use crate::cli::options::Global;
 use crate::cli::render::Style;
-use crate::cli::render::history::scorecard::{render_markdown, render_scorecard};
+use crate::cli::render::history::matrix::plain;
+use crate::cli::render::history::scorecard::{render_blocked, render_markdown, render_scorecard};
 use crate::store;
-use kernel::report::scorecard::Scorecard;
 use kernel::report::view::Page;
+
+/// The number of newest incidents among which blocked outages are looked for.
+const MAX_INCIDENTS: usize = 1000;
 
 /// `failoverd scorecard`.
 #[derive(Clone, Debug, Args)]
@@ -35,21 +38,31 @@ pub struct ScorecardArgs {
 pub async fn scorecard(global: &Global, args: &ScorecardArgs) -> Result<(), Failure> {
     let is_table = !args.markdown && !global.json && std::io::stdout().is_terminal();
     let limit = args.limit.or(is_table.then_some(DEFAULT_ROW_LIMIT));
-    let card = match &args.state {
-        Some(file) => scorecard_from_state(global, file.as_deref(), limit)?,
-        None => Context::new(global)?.client.scorecard(limit).await?,
+    let (card, blocked) = match &args.state {
+        Some(file) => {
+            let ledger = store::read_ledger(&state_file(global, file.as_deref())?)?;
+            let unmoved = ledger.incidents.values().rev().take(MAX_INCIDENTS).filter(|incident| incident.run.is_none());
+            let blocked = render_blocked(unmoved.map(|incident| (&incident.id, incident.decision.as_ref())));
+            (kernel::report::scorecard::scorecard(&ledger, &Page { limit, ..Page::default() }), blocked)
+        }
+        None => {
+            let client = Context::new(global)?.client;
+            let incidents = client.newest_incidents(MAX_INCIDENTS).await?;
+            let unmoved = incidents.iter().filter(|incident| incident.run.is_none());
+            (
+                client.scorecard(limit).await?,
+                render_blocked(unmoved.map(|incident| (&incident.id, incident.decision.as_ref()))),
+            )
+        }
     };
     if args.markdown {
-        print_verbatim(&render_markdown(&card))
+        let blocked: String = blocked.iter().map(|line| format!("\n{}\n", plain(line))).collect();
+        print_verbatim(&(render_markdown(&card) + &blocked))
     } else if global.json {
         print_json(&card)
     } else {
-        print(&render_scorecard(&card, now(), &Style::detect()))
+        let has_table = !card.rows.is_empty() || blocked.is_empty();
+        let table = if has_table { render_scorecard(&card, now(), &Style::detect()) } else { String::new() };
+        print(&blocked.iter().fold(table, |text, line| text + line + "\n"))
     }
-}
-
-fn scorecard_from_state(global: &Global, file: Option<&Path>, limit: Option<usize>) -> Result<Scorecard, Failure> {
-    let path = state_file(global, file)?;
-    let ledger = store::read_ledger(&path)?;
-    Ok(kernel::report::scorecard::scorecard(&ledger, &Page { limit, ..Page::default() }))
 }

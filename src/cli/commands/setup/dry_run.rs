@@ -205,7 +205,7 @@ async fn observe_step(step: &Step, clients: &Arc<Clients>, deadline: Instant) ->
 fn describe_target(step: &Step) -> String {
     match &step.work {
         Work::Gather { .. } if !step.terms.roles.assigns.is_empty() => step.terms.roles.describe(),
-        Work::Action(spec) => spec.target.clone(),
+        Work::Action(spec) => step.label().unwrap_or_else(|| spec.target.clone()),
         Work::Wait { duration } => duration.to_string(),
         Work::Approval { message } | Work::Task { message, .. } => message.clone(),
         Work::Gather { of, .. } if of.is_empty() => "evaluates its condition for the steps that follow".into(),

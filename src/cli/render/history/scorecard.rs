@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use super::matrix::plain;
 use crate::cli::render::style::{Style, Tone, sanitize};
 use crate::cli::render::time::{absolute, format_span, table_time};
-use kernel::model::{Grade, HumanDuration, WallTime};
+use kernel::model::{Decision, Grade, HumanDuration, IncidentId, WallTime};
 use kernel::report::scorecard::{Scorecard, ScorecardRow};
 use kernel::report::slo::{ServiceLevel, format_percent, format_window};
 use kernel::wording::names::titles_of;
@@ -81,6 +81,19 @@ pub fn render_scorecard(card: &Scorecard, now: WallTime, style: &Style) -> Strin
         String::new()
     };
     format!("{}\n{}\n{truncation_note}", style.fit(table, &[2, 4, 5]), footer(card))
+}
+
+/// Returns a line for each incident whose last decision was a hold that needs a person.
+pub(crate) fn render_blocked<'a>(
+    incidents: impl Iterator<Item = (&'a IncidentId, Option<&'a Decision>)>,
+) -> Vec<String> {
+    let lines = incidents.filter_map(|(id, decision)| match decision? {
+        Decision::Hold(reason) if reason.pages() => {
+            Some(sanitize(&format!("{id} was blocked, as it would be in mode auto: {reason}")))
+        }
+        _ => None,
+    });
+    lines.collect()
 }
 
 /// Renders the scorecard as Markdown.

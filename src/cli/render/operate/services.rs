@@ -10,7 +10,7 @@ use crate::cli::render::time::timestamp;
 use kernel::model::response::saved_copy::SavedCopy;
 use kernel::model::time_format::format_span;
 use kernel::model::{HumanDuration, RegionName, ServiceName, WallTime};
-use kernel::report::protection::{Protection, Unprotected};
+use kernel::report::protection::{Protection, Reason, Unprotected};
 use kernel::report::view::{ScenarioView, StandbyView, StatusView};
 
 /// On a terminal, more notes than this are summarized, so that the table stays on the screen.
@@ -150,7 +150,11 @@ pub(crate) fn render_services(services: &[ServiceSummary<'_>], now: WallTime, st
         table.add_row([
             style.cell(Tone::Head, summary.service.as_str()),
             style.cell(Tone::Plain, if regions.is_empty() { "-".to_owned() } else { regions.join(", ") }),
-            if summary.protected { style.cell(Tone::Good, "yes") } else { style.cell(Tone::Bad, "no") },
+            match summary.unprotected.map(|why| why.reason) {
+                None => style.cell(Tone::Good, "yes"),
+                Some(Reason::AlertOnly) => style.cell(Tone::Warn, "would be"),
+                Some(_) => style.cell(Tone::Bad, "no"),
+            },
             style.cell(Tone::Plain, standbys.unwrap_or_else(|| "-".to_owned())),
             prediction(summary.predicted_recovery, summary.rto),
             style.cell(Tone::Plain, objective(summary.rto)),

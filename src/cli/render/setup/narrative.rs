@@ -73,7 +73,11 @@ fn describe_steps(plan: &Plan, objective: &Objective) -> Vec<String> {
     let steps = plan.steps.iter().map(|step| {
         let after: Vec<&str> = step.after.iter().map(|name| name.as_str()).collect();
         let after = if after.is_empty() { String::new() } else { format!(", after {}", after.join(" and ")) };
-        let target = step.work.action().map(|spec| format!(" on {}", spec.target)).unwrap_or_default();
+        let target = step
+            .work
+            .action()
+            .map(|spec| format!(" on {}", step.label().as_ref().unwrap_or(&spec.target)))
+            .unwrap_or_default();
         let condition_note =
             if step.terms.when.is_empty() && step.terms.only_in.is_none() { "" } else { ", if its condition is met" };
         let no_return_note =

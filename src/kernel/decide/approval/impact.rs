@@ -40,7 +40,7 @@ pub(crate) fn impact(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) 
 
 /// Returns `None` for a step that only checks, waits or notifies.
 fn change_of(step: &Step) -> Option<String> {
-    let (spec, program) = (step.work.action()?, step.program_label());
+    let (spec, program) = (step.work.action()?, step.label());
     let target = program.as_ref().unwrap_or(&spec.target);
     let change = match spec.effect {
         EffectKind::Fence => Change::Fence { target },

@@ -89,7 +89,8 @@ impl Occasion {
     fn checks(self) -> &'static [Check] {
         use Check::{Acts, Alone, Auto, Cluster, Idle, Loss, Ours, Target, Unit, Window};
         match self {
-            Self::Outage              => &[Acts, Idle, Ours,  Window, Cluster,               Unit],
+            // The mode comes last, so that `alert-only` shows what would stop `auto`.
+            Self::Outage              => &[      Idle, Ours,  Window, Cluster,               Unit, Acts],
             Self::Command             => &[Acts, Idle, Alone,                  Target, Loss, Unit],
             Self::Switchover          => &[Acts, Idle, Ours,                   Target,       Unit],
             Self::ScheduledSwitchover => &[Acts, Idle, Ours,  Window, Cluster, Target,       Unit],

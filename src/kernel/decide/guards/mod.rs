@@ -7,5 +7,4 @@ pub(crate) mod dependencies;
 pub(crate) mod evaluate;
 pub(crate) mod guard;
 pub(crate) mod limits;
-pub(crate) mod lost_primary;
 pub(crate) mod target;

@@ -3,7 +3,7 @@
 use crate::decide::approval::authorization::{current_authorization, is_approved_alone};
 use crate::decide::context::Inputs;
 use crate::decide::guards::guard::{Guard, GuardContext};
-use crate::decide::guards::lost_primary::fails_for_lost_primary;
+use crate::decide::placement::observe::lost_primary::fails_for_lost_primary;
 use crate::decide::regions::stored::Direction;
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::lineage::UnknownLoss;

@@ -25,7 +25,7 @@ use crate::decide::replication::replica_veto::replica_veto;
 use crate::event::Command;
 use crate::journal::state::run::RunLedger;
 use crate::model::time_format::{allowance_for, with_growth};
-use crate::model::{Hold, HumanDuration, Mode, Now, ServiceName};
+use crate::model::{Hold, HumanDuration, Mode, Now, ServiceName, Symptom};
 use crate::report::view::ChoiceView;
 use crate::wording::advice::{Advice, Caveat, CommandLine, Cost, Goal, Offer, Remedy, Suggestion};
 use crate::wording::conflicts::{ConflictFact, ConflictReport};
@@ -215,7 +215,16 @@ pub(crate) fn conflict_report(
         Conflict::ProcessStopped => ConflictFact::ProcessStopped,
         Conflict::TrafficUnknown => ConflictFact::TrafficUnknown,
     };
-    let advice = if fact.names_remedy() { Advice::default() } else { list_offers(inputs, now, assessment) };
+    let mut advice = if fact.names_remedy() { Advice::default() } else { list_offers(inputs, now, assessment) };
+    if is_alert_only(inputs, assessment) && !advice.is_empty() {
+        advice.0.insert(0, Suggestion::RaiseMode);
+        let mut primaries = Observed::new(inputs, now, assessment.directions[0]).sources();
+        if conflict == Conflict::ActiveIsFenced
+            && primaries.any(|primary| primary.has(Symptom::Held) && !primary.has(Symptom::HeldByAgent))
+        {
+            advice.0.insert(0, Suggestion::EndReadOnly);
+        }
+    }
     let (active, other) = (assessment.name(ACTIVE).clone(), assessment.name(region).clone());
     ConflictReport { service: service.clone(), active, other, fact, advice }
 }
@@ -255,10 +264,12 @@ fn failover(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, region: R
 }
 
 fn takes_commands(inputs: Inputs<'_>, assessment: &Assessment<'_>) -> bool {
-    let acts = |direction: &Direction<'_>| {
-        effective_mode(inputs.settings, inputs.ledger, direction.scenario) != Mode::AlertOnly
-    };
-    inputs.ledger.paused.is_none() && assessment.directions.iter().all(acts)
+    inputs.ledger.paused.is_none() && !is_alert_only(inputs, assessment)
+}
+
+fn is_alert_only(inputs: Inputs<'_>, assessment: &Assessment<'_>) -> bool {
+    let mut directions = assessment.directions.iter();
+    directions.any(|direction| effective_mode(inputs.settings, inputs.ledger, direction.scenario) == Mode::AlertOnly)
 }
 
 fn list_offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Advice {

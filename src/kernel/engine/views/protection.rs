@@ -82,12 +82,14 @@ pub(crate) fn service_protection(
     let protection = |(service, mut scenarios): (&ServiceName, Vec<(&ScenarioSettings, &Evaluated)>)| {
         scenarios.retain(|(scenario, _)| scenario.plan.is_some());
         // An alert-only scenario does not reduce the protection of those that act.
-        if scenarios.iter().any(|(_, evaluated)| evaluated.view.mode != Mode::AlertOnly) {
+        let acts = scenarios.iter().any(|(_, evaluated)| evaluated.view.mode != Mode::AlertOnly);
+        if acts {
             scenarios.retain(|(_, evaluated)| evaluated.view.mode != Mode::AlertOnly);
         }
         let mut protection = Protection { service: service.clone(), unprotected: None };
         if scenarios.is_empty() {
             protection.mark_unprotected(Reason::NoPlan, || ProtectionGap::NoPlan.to_string());
+            return protection;
         }
         // A service with several regions needs only one of them as a target.
         let mut targets = Vec::new();
@@ -111,6 +113,9 @@ pub(crate) fn service_protection(
         let best = targets.into_iter().min_by_key(|target| target.as_ref().map(|target| target.reason));
         if let Some(Unprotected { reason, detail }) = best.flatten() {
             protection.mark_unprotected(reason, || detail);
+        }
+        if !acts {
+            protection.mark_unprotected(Reason::AlertOnly, || ProtectionGap::AlertOnly.to_string());
         }
         protection
     };
@@ -147,9 +152,15 @@ fn target_protection(
         StandbyState::NeedsReprotect => Some(Reason::NeedsReprotect),
         _ => Some(Reason::NoStandby),
     };
-    reason
-        .into_iter()
-        .for_each(|reason| protection.mark_unprotected(reason, || standby_fact(direction, state).to_string()));
+    if let Some(reason) = reason {
+        let mut standbys = Observed::new(inputs, now, direction).targets();
+        let error = standbys.find_map(|standby| standby.facts.as_ref()?.replication_error.as_deref());
+        let state = standby_fact(direction, state);
+        protection.mark_unprotected(reason, || match error {
+            Some(error) => ProtectionGap::ReplicationFails { state, error }.to_string(),
+            None => state.to_string(),
+        });
+    }
     protection.unprotected.or_else(|| loss.check_move(direction)).or_else(|| {
         Some(Unprotected {
             reason: Reason::Vetoed,
@@ -240,9 +251,6 @@ fn weaken(
     if view.truth == Truth::Unknown {
         protection
             .mark_unprotected(Reason::Blind, || ProtectionGap::ConditionUnknown { name: scenario.label() }.to_string());
-    }
-    if view.mode == Mode::AlertOnly {
-        protection.mark_unprotected(Reason::AlertOnly, || ProtectionGap::AlertOnly.to_string());
     }
 }
 

@@ -125,6 +125,7 @@ impl<'a> RegionLoss<'a> {
             None => self
                 .check_gate(direction)
                 .or_else(|| unread_part(inputs, direction))
+                .or_else(|| refusing_agent(inputs, direction))
                 .or_else(|| loss_at_promotion(inputs, now, direction)),
         }
     }
@@ -163,12 +164,11 @@ fn refusal(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<Unp
     // A reprotect gives way to a failover.
     request.despite =
         inputs.ledger.active_run_of(direction.service()).filter(|run| run.is_reprotect()).map(|run| &run.id);
-    let refusal = admit(inputs, now, request).err()?;
-    let reason = match &refusal {
-        NotAdmitted::Hold(hold) => reason_for(hold),
-        NotAdmitted::AlertOnly | NotAdmitted::NotAuto => Reason::AlertOnly,
-    };
-    Some(Unprotected { reason, detail: refusal.to_string() })
+    match admit(inputs, now, request).err()? {
+        NotAdmitted::Hold(hold) => Some(Unprotected { reason: reason_for(&hold), detail: hold.to_string() }),
+        // The mode is reported if nothing else is in the way.
+        NotAdmitted::AlertOnly | NotAdmitted::NotAuto => None,
+    }
 }
 
 fn reason_for(hold: &Hold) -> Reason {
@@ -213,6 +213,15 @@ fn unread_part(inputs: Inputs<'_>, direction: Direction<'_>) -> Option<Unprotect
     let mut probes = inputs.decider.parts().probes_of(direction.service());
     let probe = probes.find(|probe| inputs.monitor.detector(probe).is_some_and(is_unread))?;
     Some(Unprotected { reason: Reason::WarmingUp, detail: ProtectionGap::Unread { probe }.to_string() })
+}
+
+/// Readiness asks only the agent of the active region. That of the standby must accept the service too.
+fn refusing_agent(inputs: Inputs<'_>, direction: Direction<'_>) -> Option<Unprotected> {
+    direction.pair.reprotect_when.as_ref()?.subjects().into_iter().find_map(|subject| {
+        let cause = inputs.monitor.detector(&subject.probe)?.latest.as_ref()?.cause.as_ref()?;
+        let detail = || ProtectionGap::Misconfigured { probe: &subject.probe, cause }.to_string();
+        (cause.kind == CauseKind::LocalSettings).then(|| Unprotected { reason: Reason::PlanNotReady, detail: detail() })
+    })
 }
 
 /// Nothing shows when the writes of a primary end that is seen only through its provider's API, so its predicted loss

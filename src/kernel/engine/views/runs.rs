@@ -88,7 +88,7 @@ fn step_view(ledger: &Ledger, driver: Option<&Driver>, now: Now, run: &RunLedger
     };
     let target = match &step.work {
         Work::Action(spec) => {
-            step.program_label().or_else(|| run.resolved_target(spec).ok()).unwrap_or_else(|| spec.target.clone())
+            step.label().or_else(|| run.resolved_target(spec).ok()).unwrap_or_else(|| spec.target.clone())
         }
         Work::Wait { duration } => duration.to_string(),
         // Outputs of unfinished steps are not available yet.

@@ -117,6 +117,9 @@ pub struct ProbeFacts {
     /// What is wrong or unusual about the target.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub symptoms: BTreeSet<Symptom>,
+    /// Replica only: why its replication is broken, as far as the server says.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replication_error: Option<String>,
     /// The highest epoch that the target holds: zero if it holds none, and `None` if that was not read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub epoch: Option<Epoch>,

@@ -382,14 +382,25 @@ pub enum OnError {
 }
 
 impl Step {
-    /// If the step runs a program, returns what pages and viewers see in place of its target. The arguments may hold a
-    /// secret.
+    /// Returns what people see in place of the step's target, which is part of the plan's hash. The arguments of a
+    /// program may hold a secret, and a server whose URL is in a file goes by the name of that file.
     #[doc(hidden)]
-    pub fn program_label(&self) -> Option<String> {
-        let spec = self.work.action().filter(|spec| spec.kind.as_str() == "exec.run")?;
+    pub fn label(&self) -> Option<String> {
+        let spec = self.work.action()?;
+        if spec.kind.as_str() != "exec.run" {
+            return with_file_names(&spec.target);
+        }
         Some(match self.terms.adjustment() {
             Some(adjustment) => format!("the application in {}", adjustment.region),
             None => spec.target.split(' ').next().unwrap_or_default().to_owned(),
         })
     }
+}
+
+/// Shortens each `the address in file /etc/east.url` to `east`. Returns `None` if there is none.
+fn with_file_names(target: &str) -> Option<String> {
+    let (before, rest) = target.split_once("the address in file ")?;
+    let (path, after) = rest.split_at(rest.find([' ', ',', ':']).unwrap_or(rest.len()));
+    let name = path.rsplit('/').next()?.strip_suffix(".url")?;
+    Some(format!("{before}{name}{}", with_file_names(after).as_deref().unwrap_or(after)))
 }

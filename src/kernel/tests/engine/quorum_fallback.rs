@@ -183,7 +183,10 @@ fn restored_quorum_reconfirms_and_acts_automatically() {
 #[test]
 fn alert_only_requests_no_approval() {
     let harness = region_lost(two_regions(|s| s.mode = Mode::AlertOnly), 40);
-    assert_eq!((harness.decision().as_str(), harness.notices_of(NoticeKind::ApprovalAsked).len()), ("alert", 0));
+    assert_eq!(
+        (harness.decision().as_str(), harness.notices_of(NoticeKind::ApprovalAsked).len()),
+        ("hold:no_quorum", 0)
+    );
 }
 
 /// For a manual failover too, the remaining vantages decide if the backup is healthy.

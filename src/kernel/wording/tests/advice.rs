@@ -37,6 +37,8 @@ fn every_advice() {
         Suggestion::MindFurtherHold(lag_above_rpo()),
         reprotect_first(None),
         reprotect_first(Some(Cost::UpTo { holders: vec!["west".into()], span: MINUTES })),
+        Suggestion::RaiseMode,
+        Suggestion::EndReadOnly,
         Suggestion::LookFirst { service: "shop".into() },
         Suggestion::Explain { label: "shop".into() },
     ];

@@ -43,6 +43,7 @@ fn every_ending() {
     let (condition, faults) = (&probe_is("shop-db-east", ExpectedState::Down), &["shop-db-east".into()]);
     let closures = [
         Closure::ConditionOver(condition),
+        Closure::Recovered { service: &"shop".into() },
         Closure::Moved { service, to: "west".into() },
         Closure::NewOutage,
         Closure::NewFaults(faults),

@@ -3,6 +3,7 @@ use std::time::Duration;
 use super::render;
 use crate::model::response::guard_name::GuardName;
 use crate::model::{Hold, HumanDuration};
+use crate::wording::placement::StandbyFact;
 use crate::wording::views::*;
 
 fn protection_gap_examples() -> String {
@@ -15,6 +16,10 @@ fn protection_gap_examples() -> String {
     let examples = [
         NoPlan,
         AlertOnly,
+        ReplicationFails {
+            state: StandbyFact::NotReplicating { standby: &"west".into(), active: &"east".into() },
+            error: "Access denied",
+        },
         AwaitsApproval,
         RunActive { run },
         RunStopped { run },
@@ -26,6 +31,10 @@ fn protection_gap_examples() -> String {
         MovedWithoutFailback { region: None, run },
         NobodyCouldDecide { region, shortfall: &"too few vantages would be left for a quorum", silent: &["north-1"] },
         ApplicationFails { region: to },
+        Misconfigured {
+            probe: &"shop-postgres-return-west".into(),
+            cause: &Cause::new(CauseKind::LocalSettings, "this is the agent of blog in west"),
+        },
         Unread { probe: &"shop-route53-west".into() },
         LongReplay { standby: &"shop-db-west".into(), time: HumanDuration::secs(600), rto: HumanDuration::secs(120) },
         LossOutgrowsRpo { loss: HumanDuration::secs(590), rpo: HumanDuration::secs(480) },

@@ -2,8 +2,9 @@
 
 use std::fmt;
 
-use crate::model::{Hold, HumanDuration, ProbeName, RegionName, RunId, ScenarioName};
+use crate::model::{Cause, Hold, HumanDuration, ProbeName, RegionName, RunId, ScenarioName};
 use crate::wording::headline::optional;
+use crate::wording::placement::StandbyFact;
 use crate::wording::worded::Worded;
 
 /// Why a service would not be failed over if its region were lost now.
@@ -11,6 +12,7 @@ use crate::wording::worded::Worded;
 pub(crate) enum ProtectionGap<'a> {
     NoPlan,
     AlertOnly,
+    ReplicationFails { state: StandbyFact<'a>, error: &'a str },
     AwaitsApproval,
     RunActive { run: &'a RunId },
     RunStopped { run: &'a RunId },
@@ -23,6 +25,7 @@ pub(crate) enum ProtectionGap<'a> {
     NobodyCouldDecide { region: &'a RegionName, shortfall: &'a dyn Worded, silent: &'a [&'a str] },
     ApplicationFails { region: &'a RegionName },
     Unread { probe: &'a ProbeName },
+    Misconfigured { probe: &'a ProbeName, cause: &'a Cause },
     LongReplay { standby: &'a ProbeName, time: HumanDuration, rto: HumanDuration },
     LongTtl { record: &'a ProbeName, ttl: HumanDuration, rto: HumanDuration },
     LossOutgrowsRpo { loss: HumanDuration, rpo: HumanDuration },
@@ -34,7 +37,8 @@ impl fmt::Display for ProtectionGap<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             Self::NoPlan => f.write_str("none of its scenarios has a plan"),
-            Self::AlertOnly => f.write_str("the mode is alert-only"),
+            Self::AlertOnly => f.write_str("it would be protected, but the mode is alert-only"),
+            Self::ReplicationFails { state, error } => write!(f, "{state}. The cause: {error}"),
             Self::AwaitsApproval => f.write_str("its failover waits for an approval"),
             Self::RunActive { run } => write!(f, "run {run} is in progress"),
             Self::RunStopped { run } => write!(f, "run {run} is stopped and needs you"),
@@ -69,6 +73,7 @@ impl fmt::Display for ProtectionGap<'_> {
                 write!(f, "if {region} is lost, {shortfall}{}", optional("; no response from ", silent, ""))
             }
             Self::ApplicationFails { region } => write!(f, "its application in {region} fails its health check"),
+            Self::Misconfigured { probe, cause } => write!(f, "{probe} is refused ({cause})"),
             Self::Unread { probe } => write!(f, "it is being checked: {probe} has not been read yet"),
             Self::LongReplay { standby, time, rto } => {
                 write!(f, "a failover would miss the RTO of {rto}: {standby} needs {time} to replay its backlog")

@@ -1,5 +1,6 @@
 //! Fixed histories of declared services, each of which expects more than the referee does.
 
+mod alert_only;
 mod answers;
 mod benefit;
 mod case;

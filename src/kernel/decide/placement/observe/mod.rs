@@ -7,6 +7,7 @@ pub(crate) mod fault;
 pub(crate) mod fences;
 pub(crate) mod identity;
 pub(crate) mod local_failover;
+pub(crate) mod lost_primary;
 mod member;
 pub(crate) mod names;
 pub(crate) mod parts;

@@ -54,13 +54,13 @@ impl<'a> Observed<'a> {
     }
 
     /// Returns the probes of the databases in `from`.
-    pub(super) fn sources(self) -> impl Iterator<Item = &'a Detector> {
+    pub(crate) fn sources(self) -> impl Iterator<Item = &'a Detector> {
         let probes = self.direction.scenario.replication.iter().filter_map(|pair| pair.primary.as_ref());
         probes.filter_map(move |probe| self.inputs.monitor.detector(probe))
     }
 
     /// Returns the probes of the databases in `to`.
-    pub(super) fn targets(self) -> impl Iterator<Item = &'a Detector> {
+    pub(crate) fn targets(self) -> impl Iterator<Item = &'a Detector> {
         self.direction.scenario.replication.iter().filter_map(move |pair| self.inputs.monitor.detector(&pair.standby))
     }
 

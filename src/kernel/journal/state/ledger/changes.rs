@@ -3,11 +3,17 @@
 use super::Ledger;
 use crate::journal::lookup::Group;
 use crate::model::{
-    Epoch, EventChange, IncidentId, JournalEntry, PendingResize, PlanName, RunId, ScenarioName, ServiceName,
-    ServiceRoles, WallTime,
+    Epoch, EventChange, IncidentId, JournalEntry, PendingResize, PlanName, RegionName, RunId, ScenarioName,
+    ServiceName, ServiceRoles, WallTime,
 };
 
 impl Ledger {
+    /// Returns the stored region of a service, and the time of its last move.
+    #[doc(hidden)]
+    pub fn stored_region(&self, service: &ServiceName) -> Option<(&RegionName, Option<WallTime>)> {
+        self.roles.get(service).map(|roles| (&roles.active, roles.moved_at))
+    }
+
     /// Applies a command, or an entry for which [`JournalEntry::is_state_change`] is true. None of them is ever illegal.
     pub(super) fn apply_change(&mut self, at: WallTime, entry: &JournalEntry) {
         match entry {
@@ -66,10 +72,12 @@ impl Ledger {
     }
 
     fn retarget(&mut self, at: WallTime, id: &IncidentId, scenario: &ScenarioName, plan: &Option<PlanName>) {
-        let is_free = !self.open_by_scenario.contains_key(scenario);
+        let is_free = self.open_by_scenario.get(scenario).is_none_or(|open| open == id);
         let incident = self.incidents.get_mut(id).filter(|incident| is_free && incident.closed.is_none());
         let Some(incident) = incident else { return };
-        incident.push_timeline(at, format!("another target was chosen: scenario {scenario}"));
+        if incident.scenario != *scenario {
+            incident.push_timeline(at, format!("another target was chosen: scenario {scenario}"));
+        }
         incident.objectives.iter_mut().for_each(|objectives| objectives.plan.clone_from(plan));
         self.open_by_scenario.remove(&std::mem::replace(&mut incident.scenario, scenario.clone()));
         self.open_by_scenario.insert(scenario.clone(), id.clone());
