@@ -8,6 +8,7 @@
 //! [`labels`]. [`report`] drives one [`replay`] for each variant of a [`sweep`] and rates it with [`score`]; [`page`]
 //! renders the result as HTML. All decisions are made by the kernel, which `driver` runs in virtual time.
 
+pub(crate) mod active_regions;
 mod csv;
 pub(crate) mod driver;
 mod error;

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::backtest::active_regions;
 use crate::backtest::history::History;
 use kernel::model::{
     ActionSpec, EffectKind, HumanDuration, Mode, OnError, Plan, ProbeName, Repeat, Retry, ScenarioSettings, Settings,
@@ -26,6 +27,7 @@ pub(super) fn for_replay(settings: &Settings, history: &History) -> Settings {
         scenario.rpo = None;
         scenario.replication.clear();
     }
+    active_regions::pin(&mut adapted, history);
     adapted.plans = settings.plans.iter().map(substitute_plan).collect();
     adapted
 }

@@ -1,6 +1,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
+use crate::backtest::active_regions::{self, Move};
 use crate::backtest::replay::settings;
 use kernel::model::*;
 
@@ -303,4 +304,35 @@ fn window_detects_gray_failure_from_source_samples() {
     let assumptions = settings::assumptions(&settings, &history).join("\n");
     assert!(!assumptions.contains("whole"), "{assumptions}");
     assert!((settings::attempts_per_minute(&settings) - 90.0).abs() < 0.001, "a window makes no checks");
+}
+
+#[test]
+fn each_outage_is_replayed_from_the_region_that_was_active() {
+    let mut settings = settings();
+    let direction = |from: &str, to: &str| ScenarioSettings {
+        name: from.into(),
+        when: probe_is(from, ExpectedState::Down),
+        requires: Vec::new(),
+        regions: Some(Box::new(RegionPair {
+            from: from.into(),
+            to: to.into(),
+            is_initial: from == "api",
+            switchover: None,
+            fence: None,
+            reprotect: None,
+            reprotect_when: None,
+        })),
+        ..settings.scenarios[0].clone()
+    };
+    settings.scenarios = vec![direction("api", "backup"), direction("backup", "api")];
+    let series =
+        [recorded_series("api", 3600, &[(100, 200), (1500, 1600)]), recorded_series("backup", 3600, &[(3000, 3100)])];
+    let mut history = History::new(series).expect("some");
+    let moved = |history: &History| {
+        play(history, &settings).trips.iter().map(|trip| trip.scenario.to_string()).collect::<Vec<_>>()
+    };
+    assert_eq!(moved(&history), ["api", "api"]);
+    let real = Move { from: "api".into(), to: "backup".into(), left: 400_000, arrived: 150_000 };
+    active_regions::record(&mut history, &"shop".into(), &[real]);
+    assert_eq!(moved(&history), ["api", "backup"]);
 }

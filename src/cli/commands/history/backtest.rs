@@ -7,7 +7,9 @@ use clap::Args;
 use crate::backtest::history::History;
 use crate::backtest::report::{Advice, Job, Report, run};
 use crate::backtest::sweep::Sweep;
-use crate::backtest::{BacktestError, labels, page, parse_timestamp, source_csv, source_daemon, source_prometheus};
+use crate::backtest::{
+    BacktestError, active_regions, labels, page, parse_timestamp, source_csv, source_daemon, source_prometheus,
+};
 use crate::cli::context::{load_options, load_or_report, now};
 use crate::cli::exit::{Exit, Failure, print, print_json};
 use crate::cli::options::Global;
@@ -15,6 +17,7 @@ use crate::cli::progress::progress_bar;
 use crate::cli::render::Style;
 use crate::cli::render::history::backtest::render_backtest;
 use crate::config::{LoadOptions, Loaded};
+use crate::store;
 use crate::store::{history_path, read_history};
 use providers::prometheus::client::Server;
 use providers::sdk::clients::{Clients, Failure as ClientFailure};
@@ -82,7 +85,8 @@ pub async fn backtest(global: &Global, args: &BacktestArgs) -> Result<(), Failur
     let sweep = args.sweep.as_deref().map(|text| Sweep::parse(text, &loaded.file)).transpose()?.unwrap_or_default();
     let outages = args.outages.as_deref().map(|path| labels::read(path, &loaded.settings)).transpose()?;
     let mut notes = Vec::new();
-    let history = load_history(args, &loaded, global.json, &mut notes).await?;
+    let mut history = load_history(args, &loaded, global.json, &mut notes).await?;
+    add_moves(&mut history, &loaded, &mut notes);
     let variants = sweep.variants(&loaded.file);
     let bar =
         progress_bar(global.json, Some(variants.len() + 1), "{spinner} replayed {pos} of {len} settings, {elapsed}");
@@ -108,6 +112,21 @@ pub async fn backtest(global: &Global, args: &BacktestArgs) -> Result<(), Failur
         print(&render_backtest(&report, &Style::detect()))?;
     }
     exit_status(&report)
+}
+
+/// Adds where each service ran, from the daemon's state.
+fn add_moves(history: &mut History, loaded: &Loaded, notes: &mut Vec<String>) {
+    if loaded.settings.scenarios.iter().all(|scenario| scenario.regions.is_none()) {
+        return;
+    }
+    let Some(Ok(ledger)) = loaded.file.local_state().map(|path| store::read_ledger(&path)) else {
+        notes
+            .push("The daemon's state cannot be read: each service is assumed to have run in its first region.".into());
+        return;
+    };
+    for (service, moves) in active_regions::moves(&ledger, &loaded.settings) {
+        active_regions::record(history, &service, &moves);
+    }
 }
 
 /// Fails if outages were labelled and no variant is recommended.
