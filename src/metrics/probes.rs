@@ -1,7 +1,9 @@
 //! Gauges for the health of probes and the replication lag that they measure.
 
+use std::time::Duration;
+
 use super::declarations::StatusGauges;
-use kernel::model::Health;
+use kernel::model::{Health, Lag, OffsetUnit, Role};
 use kernel::report::view::StatusView;
 
 pub(super) fn update(gauges: &StatusGauges, view: &StatusView) {
@@ -17,7 +19,12 @@ pub(super) fn update(gauges: &StatusGauges, view: &StatusView) {
         if let Some(latency) = probe.latency_ms {
             gauges.probe_latency_seconds.with_label_values(&[name]).set(latency / 1000.0);
         }
-        let lag = probe.facts.as_ref().and_then(|facts| facts.lag);
+        let lag = probe.facts.as_ref().and_then(|facts| {
+            // MySQL knows only how far it is behind what it has received.
+            let is_mysql_replica = facts.offset_unit == OffsetUnit::Transactions && facts.role == Some(Role::Replica);
+            let behind = facts.to_replay.unwrap_or(Lag { time: Duration::ZERO, bytes: None });
+            facts.lag.or((is_mysql_replica && facts.streaming == Some(true)).then_some(behind))
+        });
         if let Some(lag) = lag {
             gauges.replication_lag_seconds.with_label_values(&[name]).set(lag.time.as_secs_f64());
         }

@@ -5,6 +5,7 @@ use std::time::Instant;
 use super::draft::{Draft, by_region};
 use crate::sdk::clients::Failure;
 use crate::sdk::config::SecretText;
+use crate::sdk::survey::{Survey, password_from, with_login};
 use crate::{postgres, redis};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -17,8 +18,8 @@ enum Engine {
 impl Engine {
     fn of(url: &str) -> Result<Self, Failure> {
         let (engine, password_goes) = match url.split_once("://").map(|(scheme, _)| scheme) {
-            Some("postgres" | "postgresql") => (Self::Postgres, "~/.pgpass"),
-            Some("mysql" | "mariadb") => (Self::Mysql, "~/.my.cnf"),
+            Some("postgres" | "postgresql") => (Self::Postgres, "PGPASSWORD or ~/.pgpass"),
+            Some("mysql" | "mariadb") => (Self::Mysql, "MYSQL_PWD or ~/.my.cnf"),
             _ => (Self::Redis, "REDISCLI_AUTH"),
         };
         let has_password =
@@ -29,20 +30,111 @@ impl Engine {
         Ok(engine)
     }
 
-    async fn is_primary(self, url: &str, deadline: Instant) -> Result<bool, Failure> {
-        let url = SecretText::Plain(url.to_owned());
+    async fn survey(self, url: &str, deadline: Instant) -> Result<Survey, Failure> {
         match self {
-            Self::Postgres => {
-                Ok(!postgres::client::connect(&url, None, deadline).await?.is_in_recovery(deadline).await?)
-            }
-            Self::Mysql => crate::mysql::is_primary(&url, deadline).await,
+            Self::Postgres => postgres::survey::survey(url, deadline).await,
+            Self::Mysql => crate::mysql::survey(url, deadline).await,
             Self::Redis => {
-                let mut connection = redis::client::connect(&url, deadline).await?;
-                let info: String =
-                    redis::client::query(&mut connection, ::redis::cmd("INFO").arg("replication"), deadline).await?;
-                Ok(info.lines().any(|line| line.trim() == "role:master"))
+                let mut connection = redis::client::connect(&SecretText::Plain(url.to_owned()), deadline).await?;
+                let info: String = redis::client::query(&mut connection, &::redis::cmd("INFO"), deadline).await?;
+                let password = password_from(&redis::client::PASSWORD_VARIABLES);
+                Ok(Survey {
+                    secret_url: password.and_then(|password| with_login(url, "", &password)),
+                    is_primary: info.lines().any(|line| line.trim() == "role:master"),
+                    is_empty: redis::client::count_keys(&info) == 0,
+                    ..Survey::default()
+                })
             }
         }
+    }
+}
+
+/// One server of a [`Pair`].
+#[doc(hidden)]
+pub struct Server {
+    pub region: String,
+    /// The URL as it was given, without a password.
+    pub url: String,
+    pub found: Survey,
+}
+
+/// A primary, and its standby or the empty server that is to become one.
+#[doc(hidden)]
+pub struct Pair {
+    engine: Engine,
+    pub primary: Server,
+    pub standby: Server,
+}
+
+#[doc(hidden)]
+impl Pair {
+    /// Reads both servers. The primary gets the first of `regions`.
+    pub async fn survey(urls: &[String], regions: (&str, &str), deadline: Instant) -> Result<Self, Failure> {
+        let [first, second] = urls else {
+            return Err(Failure::refused("give exactly two URLs, that of the primary and that of its standby"));
+        };
+        let engine = Engine::of(first)?;
+        if Engine::of(second)? != engine {
+            return Err(Failure::refused("the two URLs are of different kinds of database"));
+        }
+        let (one, other) = (engine.survey(first, deadline).await?, engine.survey(second, deadline).await?);
+        let is_in_order = match (one.is_primary, other.is_primary) {
+            (false, false) => return Err(Failure::refused("neither server is a primary")),
+            (true, true) if !one.is_empty && !other.is_empty => {
+                return Err(Failure::refused(
+                    "both servers are primaries with data; give a replica or an empty server as the standby",
+                ));
+            }
+            (true, true) => other.is_empty,
+            (is_primary, _) => is_primary,
+        };
+        let (primary, standby) =
+            if is_in_order { ((first, one), (second, other)) } else { ((second, other), (first, one)) };
+        let server = |region: &str, (url, found): (&String, Survey)| Server {
+            region: region.to_owned(),
+            url: url.clone(),
+            found,
+        };
+        let (primary, mut standby) = (server(regions.0, primary), server(regions.1, standby));
+        let found = &mut standby.found;
+        if let Some(id) = found.server_id
+            && found.server_id == primary.found.server_id
+        {
+            found.missing_settings.push(format!("server_id = {}", id + 1));
+        }
+        Ok(Self { engine, primary, standby })
+    }
+
+    /// True if the standby is an empty server so far.
+    pub fn needs_copy(&self) -> bool {
+        self.standby.found.is_primary
+    }
+
+    /// Formats a value of each server as TOML.
+    pub fn by_region(&self, value: impl Fn(&Server) -> String) -> String {
+        by_region((&self.primary.region, &self.standby.region), (&value(&self.primary), &value(&self.standby)))
+    }
+
+    /// Returns the name of the kind of database, which is also the default name of its service.
+    pub fn kind(&self) -> &'static str {
+        match self.engine {
+            Engine::Postgres => "postgres",
+            Engine::Mysql => "mysql",
+            Engine::Redis => "redis",
+        }
+    }
+
+    /// Adds the part with these entries, and returns a summary.
+    pub fn declare(&self, draft: &mut Draft, entries: &str) -> String {
+        let (key, role) = match self.engine {
+            Engine::Postgres => ("database.postgres", "primary"),
+            Engine::Mysql => ("database.mysql", "primary"),
+            Engine::Redis => ("database.redis", "master"),
+        };
+        let more = if self.primary.found.forgets_fence && self.needs_copy() { ", starts_read_only = true" } else { "" };
+        draft.add_part(key, self.kind(), format!("{entries}{more}"));
+        let standby = if self.needs_copy() { "an empty server" } else { "a replica" };
+        format!("a {role} in {}, and {standby} in {}", self.primary.region, self.standby.region)
     }
 }
 
@@ -53,27 +145,6 @@ pub async fn discover(
     regions: (&str, &str),
     deadline: Instant,
 ) -> Result<String, Failure> {
-    let [first, second] = urls else {
-        return Err(Failure::refused("give exactly two URLs, that of the primary and that of its standby"));
-    };
-    let engine = Engine::of(first)?;
-    if Engine::of(second)? != engine {
-        return Err(Failure::refused("the two URLs are of different kinds of database"));
-    }
-    let (primary, standby) =
-        match (engine.is_primary(first, deadline).await?, engine.is_primary(second, deadline).await?) {
-            (true, false) => (first, second),
-            (false, true) => (second, first),
-            (true, true) => {
-                return Err(Failure::refused("both servers are primaries; make one a replica of the other"));
-            }
-            (false, false) => return Err(Failure::refused("neither server is a primary")),
-        };
-    let (key, name, role) = match engine {
-        Engine::Postgres => ("database.postgres", "postgres", "primary"),
-        Engine::Mysql => ("database.mysql", "mysql", "primary"),
-        Engine::Redis => ("database.redis", "redis", "master"),
-    };
-    draft.add_part(key, name, format!("url = {}", by_region(regions, (primary, standby))));
-    Ok(format!("a {role} in {}, and a replica in {}", regions.0, regions.1))
+    let pair = Pair::survey(urls, regions, deadline).await?;
+    Ok(pair.declare(draft, &format!("url = {}", pair.by_region(|server| server.url.clone()))))
 }

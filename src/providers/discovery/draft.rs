@@ -1,6 +1,6 @@
 //! Builds a draft configuration. External strings are quoted or reduced to plain names.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use super::services::{self, DiscoveredPart, DraftHealth, Entry};
@@ -55,6 +55,8 @@ pub struct Draft {
     pub probe_count: usize,
     names: BTreeSet<String>,
     tables: String,
+    /// The name of the declared service of each part, by the name of that part.
+    owners: BTreeMap<String, String>,
     suggestions: String,
     pub(super) parts: Vec<DiscoveredPart>,
     entries: Vec<Entry>,
@@ -158,6 +160,7 @@ impl Draft {
         for service in &mut declared {
             service.name = self.unique_name(&service.name);
             self.tables += &service.render(&region_list, self.rto, rpo);
+            self.owners.extend(service.parts.iter().map(|part| (part.name.clone(), service.name.clone())));
             self.probe_count += 2;
         }
         self.tables += &services::render_unassigned(&unassigned);
@@ -185,6 +188,12 @@ impl Draft {
             let question = format!("Which service {} more parts belong to. They are in a comment.", unassigned.len());
             self.open_questions.push(question);
         }
+    }
+
+    /// Returns the declared service that has the part with this name.
+    #[doc(hidden)]
+    pub fn service_of(&self, part: &str) -> Option<&str> {
+        self.owners.get(part).map(String::as_str)
     }
 
     /// Adds a commented-out table for the operator to review.

@@ -62,7 +62,7 @@ pub(super) struct DraftService<'a> {
     words: BTreeSet<String>,
     /// The value of `health`, as TOML.
     health: Option<&'a str>,
-    parts: Vec<&'a DiscoveredPart>,
+    pub parts: Vec<&'a DiscoveredPart>,
     /// The databases that may be its own, if nothing shows which.
     candidates: Vec<&'a DiscoveredPart>,
 }

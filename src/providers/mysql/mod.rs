@@ -3,7 +3,7 @@
 #[cfg(feature = "mysql")]
 mod actions;
 #[cfg(feature = "mysql")]
-mod client;
+pub(crate) mod client;
 mod part;
 #[cfg(feature = "mysql")]
 pub(crate) mod probe;
@@ -13,14 +13,13 @@ mod rebuild;
 #[cfg(feature = "mysql")]
 mod server;
 mod settings;
+#[cfg(feature = "mysql")]
+mod survey;
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use crate::sdk::action::family::actions;
 use crate::sdk::clients::Clients;
-use crate::sdk::config::SecretText;
-use crate::sdk::failure::Failure;
 use crate::sdk::traits::{AnyAction, ParameterError};
 
 pub use part::MysqlPart;
@@ -66,16 +65,15 @@ pub(crate) fn build(action: MysqlAction, clients: Arc<Clients>) -> Result<Box<dy
     })
 }
 
-/// True if the server replicates from no other.
 #[cfg(feature = "mysql")]
-pub(crate) async fn is_primary(url: &SecretText, deadline: Instant) -> Result<bool, Failure> {
-    let mut session = client::connect_by(deadline, url, None).await?;
-    Ok(server::state::State::fetch(&mut session).await?.channel().is_none())
-}
+pub(crate) use survey::survey;
 
 #[cfg(not(feature = "mysql"))]
-pub(crate) async fn is_primary(_: &SecretText, _: Instant) -> Result<bool, Failure> {
-    Err(Failure::refused(crate::sdk::features::MissingFeature("mysql").to_string()))
+pub(crate) async fn survey(
+    _: &str,
+    _: std::time::Instant,
+) -> Result<crate::sdk::survey::Survey, crate::sdk::failure::Failure> {
+    Err(crate::sdk::failure::Failure::refused(crate::sdk::features::MissingFeature("mysql").to_string()))
 }
 
 /// Runs the parsers of URLs, option files and GTIDs.

@@ -27,6 +27,7 @@ use crate::sdk::config::SecretText;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path;
+use crate::sdk::failure::one_line;
 use crate::sdk::probe::causes::{CONNECTION, LOCAL, degraded, down, unknown};
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::connection_cache::{CachedConnection, ConnectionCache};
@@ -274,6 +275,7 @@ impl Tracker {
         facts.streaming = Some(channel.is_streaming());
         if channel.is_broken() {
             facts.set(Symptom::ReplicationBroken);
+            facts.replication_error = channel.problem().as_deref().map(one_line);
         }
         // A promotion applies the relay log, unless the applier fails.
         let received = if channel.has_applier_failed() {

@@ -16,6 +16,7 @@ pub(crate) mod replication;
 pub(crate) mod reprotect;
 mod settings;
 pub(crate) mod standby;
+pub(crate) mod survey;
 
 use std::sync::Arc;
 

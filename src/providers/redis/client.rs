@@ -24,6 +24,7 @@ use crate::sdk::failure::{Failure, FailureKind, WriteFailure, find_cause, one_li
 use crate::sdk::net::database_url;
 use crate::sdk::net::dial::dial;
 use crate::sdk::net::tls::{ClientSettings, TrustStore, VerifyMode};
+use crate::sdk::survey::password_from;
 use crate::sdk::traits::{ActionContext, Permit};
 
 /// Timeout for logging in, which takes one or two round trips.
@@ -34,13 +35,13 @@ static ANONYMOUS: LazyLock<RedisConnectionInfo> =
     LazyLock::new(|| RedisConnectionInfo::default().set_skip_set_lib_name());
 
 /// The variables from which `redis-cli` and `valkey-cli` read a password.
-const PASSWORD_VARIABLES: [&str; 2] = ["REDISCLI_AUTH", "VALKEYCLI_AUTH"];
+pub(crate) const PASSWORD_VARIABLES: [&str; 2] = ["REDISCLI_AUTH", "VALKEYCLI_AUTH"];
 
 /// A parsed Redis URL: the endpoint and the credentials.
 pub struct Address {
     /// The server's endpoint.
     pub place: ServerEndpoint,
-    login: RedisConnectionInfo,
+    pub(crate) login: RedisConnectionInfo,
     /// The password from the environment, for a URL that has none.
     default_password: Option<String>,
     ca_file: Option<PathBuf>,
@@ -90,8 +91,7 @@ impl Address {
             (None, None) => None,
             _ => return Err("has only one of `cert` and `key`; write both"),
         };
-        let default_password =
-            PASSWORD_VARIABLES.iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()));
+        let default_password = password_from(&PASSWORD_VARIABLES);
         let login = info.redis_settings().clone();
         Ok(Self { place: endpoint, login, default_password, ca_file: file("cacert"), certificate })
     }

@@ -15,5 +15,7 @@ pub mod readiness;
 pub(crate) mod rejoin;
 pub(crate) mod retention;
 pub mod sanitize;
+#[doc(hidden)]
+pub mod survey;
 pub(crate) mod sync;
 pub mod traits;

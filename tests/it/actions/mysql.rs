@@ -7,7 +7,7 @@ use kernel::model::{ProbeFacts, Role, Symptom, Verified};
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 use providers::sdk::action::progress::with_progress;
-use providers::sdk::clients::Home;
+use providers::sdk::clients::{Home, LocalFiles};
 use serde_json::{Value, json};
 
 use super::{
@@ -74,10 +74,9 @@ async fn rejoin_with_errant_transactions(old: &mut Mysql, new: &Mysql) -> Result
     let dir = scratch_dir("stranded")?;
     let rejoin = |save_to: &std::path::Path| {
         let replication = json!({ "semi_synchronous": true });
-        action(
-            "rejoin",
-            json!({ "url": old.url(), "source": new.url(), "save_to": save_to, "replication": replication }),
-        )
+        let params = json!({ "url": old.url(), "source": new.url(), "save_to": save_to, "replication": replication });
+        let clients = clients().with_local_files(LocalFiles { stranded: Some(dir.path().into()), vantage_tls: None });
+        ActionUnderTest::new("mysql.rejoin", params, &Arc::new(clients)).with_timeout(WAIT_TIMEOUT * 10)
     };
     std::fs::write(dir.path().join("file"), "")?;
     assert_contains(&expect_refused(rejoin(&dir.path().join("file")).apply().await, false)?, "--discard");
@@ -88,6 +87,8 @@ async fn rejoin_with_errant_transactions(old: &mut Mysql, new: &Mysql) -> Result
     rejoin.run().await?;
     let (_, outputs) = rejoin.verify_with_outputs().await?;
     assert_eq!(outputs["stranded"], "2 transactions");
+    let listing = std::fs::read_to_string(outputs["note"].trim_start_matches("They are listed in "))?;
+    assert!(listing.contains("(771)") && listing.contains("(772)") && !listing.contains("(4)"), "{listing}");
     let saved = outputs["saved_to"].trim_start_matches("127.0.0.1:");
     match old.product {
         Product::Mariadb => assert_contains(&String::from_utf8_lossy(&std::fs::read(saved)?), "(772)"),
@@ -608,4 +609,44 @@ async fn former_primary_with_a_reused_gtid_is_saved_and_rebuilt() -> Result<()> 
     assert_contains(&rejoin.verify_with_outputs().await?.1["note"], "under the same GTIDs");
     assert_eq!(old.ids().await?, [1, 3]);
     Ok(())
+}
+
+/// The primary's data is older than its binary log, so GTIDs do not show that the new server lacks it.
+async fn first_copy(product: Product) -> Result<()> {
+    let [primary, mut new] = Mysql::pair(product).await?;
+    primary.write(1).await?;
+    new.restart_empty().await?;
+    primary.sql(if product == Product::Mariadb { "RESET MASTER" } else { "RESET BINARY LOGS AND GTIDS" }).await?;
+    let urls = json!({ "url": new.url(), "source": primary.url() });
+    let rejoin = action("rejoin", urls.clone());
+    let unlogged = "SET GLOBAL read_only = 0; SET sql_log_bin = 0";
+    new.sql(&format!("{unlogged}; CREATE DATABASE blog; CREATE TABLE blog.posts (id INT)")).await?;
+    assert_contains(&expect_refused(rejoin.apply().await, false)?, "has blog, and the source 127.0.0.1 has shop");
+    new.sql(&format!("{unlogged}; DROP DATABASE blog")).await?;
+
+    assert_contains(&expect_refused(action("follow", urls.clone()).apply().await, false)?, "lacks the schema shop");
+    assert_contains(&action("promote", urls).not_ready_reasons().await, "lacks the schema shop");
+    let probes = [&primary, &new].map(|server| build_probe(json!({ "mysql": { "url": server.url() } })));
+    eventually(WAIT_TIMEOUT, "the probe to miss the tables", async || {
+        expect_facts(&probes[0]).await;
+        let facts = expect_facts(&probes[1]).await;
+        ensure!(facts.streaming == Some(false) && facts.replication_error.is_some(), "{facts:?}");
+        Ok(())
+    })
+    .await?;
+
+    rejoin.run().await?;
+    assert_eq!(rejoin.verify_with_outputs().await?.1["saved_to"], "");
+    primary.write(2).await?;
+    wait_for_ids(&new, &[1, 2]).await
+}
+
+#[tokio::test]
+async fn empty_mariadb_is_no_standby_until_it_has_the_copy() -> Result<()> {
+    first_copy(Product::Mariadb).await
+}
+
+#[tokio::test]
+async fn empty_mysql_is_no_standby_until_it_has_the_copy() -> Result<()> {
+    first_copy(Product::Mysql84).await
 }

@@ -5,10 +5,9 @@ use crate::mysql::client::error::ClientError;
 use crate::mysql::client::row::Row;
 use crate::mysql::client::{Flavor, Session, quote};
 use crate::mysql::rebuild::link::Link;
-use crate::mysql::server::binary_log;
 use crate::mysql::server::privileges::{self, Need};
-use crate::mysql::server::read_only;
 use crate::mysql::server::state::State;
+use crate::mysql::server::{binary_log, contents, read_only};
 use crate::sdk::failure::{Failure, one_line};
 use crate::sdk::readiness::database::{Answer, DatabaseCheck, Question};
 
@@ -75,8 +74,16 @@ impl<'a> Check<'a> {
                 format!("its primary has {filter}, so some writes never reach it; remove that, and copy the data again")
             }
             (None, Some(filter)) => format!("it has {filter}, so as the primary it would not pass on all writes"),
-            (None, None) if self.source.is_none() => return Ok(Answer::NotApplicable),
-            (None, None) => return Ok(Answer::Yes),
+            (None, None) => {
+                let Some(source) = &mut self.source else { return Ok(Answer::NotApplicable) };
+                let Some(schema) = contents::missing_schema(self.session, source).await? else {
+                    return Ok(Answer::Yes);
+                };
+                format!(
+                    "it lacks the schema {}; copy it with `failoverd reprotect SERVICE --region REGION`",
+                    one_line(&schema)
+                )
+            }
         };
         Ok(Answer::NoUnlessAccepted { name: "binlog_filter", problem })
     }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::mysql::actions::readiness::Check;
+use crate::mysql::actions::readiness::{Check, filter_problem};
 use crate::mysql::client::{Flavor, connect, quote};
 use crate::mysql::rebuild::link::Link;
 use crate::mysql::rebuild::pair::Pair;
@@ -18,7 +18,7 @@ use crate::mysql::rebuild::{self, dump};
 use crate::mysql::server::privileges::{self, Need};
 use crate::mysql::server::reused_gtids::{self, Reuse};
 use crate::mysql::server::state::{SEMI_SYNC_REPLICA, SEMI_SYNC_SOURCE, State};
-use crate::mysql::server::{binary_log, read_only, relay_log};
+use crate::mysql::server::{binary_log, contents, read_only, relay_log};
 use crate::mysql::settings::{MysqlFollow, MysqlRejoin};
 use crate::sdk::action::progress;
 use crate::sdk::action::stranded::StrandedWrites;
@@ -142,7 +142,7 @@ impl Rejoin {
         for certificate in [&link.certificate].into_iter().chain(&link.alternatives).chain([&link.certificate]) {
             let change_source = link.change_source_statement(pair.own.flavor, certificate);
             match self.start_and_wait(context, pair, change_source).await? {
-                Outcome::CaughtUp => return Ok(None),
+                Outcome::CaughtUp => return Ok(describe_lack(pair).await?),
                 Outcome::LogMissing => return Ok(Some("the source has purged binary logs that it needs".to_owned())),
                 Outcome::ApplierFailed(problem) => return Ok(Some(problem)),
                 Outcome::LoginRejected(problem) => rejection = problem,
@@ -222,6 +222,13 @@ fn is_intact(own: &State, primary: &State) -> bool {
     !own.is_writable() && own.errant(primary).is_empty() && !own.lacks_own_transactions(primary)
 }
 
+/// Says what a replica lacks that has caught up. Readiness reports a filter, which no copy would cure.
+async fn describe_lack(pair: &mut Pair) -> Result<Option<String>, Failure> {
+    let Some(schema) = contents::missing_schema(&mut pair.server, &mut pair.source).await? else { return Ok(None) };
+    let filter = filter_problem(&State::fetch(&mut pair.server).await?).or(binary_log::filter(&mut pair.source).await?);
+    Ok(filter.is_none().then(|| format!("it lacks the schema {}", one_line(&schema))))
+}
+
 fn enable_semi_sync(state: &State, variable: &str) -> Result<String, Failure> {
     state.set_statement(variable, true).ok_or_else(|| {
         Failure::refused(format!("`semi_synchronous` is set, but the plugin with {variable} is not installed"))
@@ -269,9 +276,11 @@ impl TryAction for Rejoin {
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
-        let pair = Pair::connect_checked(context, &self.params).await?;
+        let mut pair = Pair::connect_checked(context, &self.params).await?;
         let evidence = pair.own.describe();
-        let is_copy = self.is_following(&pair) && !self.has_reused_gtids(context).await;
+        let is_copy = self.is_following(&pair)
+            && describe_lack(&mut pair).await?.is_none()
+            && !self.has_reused_gtids(context).await;
         Ok(if is_copy || self.is_reconnecting(&pair) {
             Observed::InProgress { evidence }
         } else {
@@ -291,6 +300,16 @@ impl TryAction for Rejoin {
                 one_line(&errant.to_string())
             )
         });
+        if self.divergence == Divergence::Rebuild && pair.needs_first_copy().await? {
+            reason = Some("it was empty".to_owned());
+        }
+        if reason.is_none()
+            && self.divergence == Divergence::Rebuild
+            && pair.own.channel_from(&pair.primary).is_none()
+            && !pair.own.executed.shares_history(&pair.primary.executed)
+        {
+            reason = Some("nothing shows that it is a copy of the source".to_owned());
+        }
         if reason.is_none() && rebuild::is_incomplete(&mut pair.server, &pair.own).await? {
             reason = Some("an earlier copy was not finished".to_owned());
         }
@@ -314,8 +333,11 @@ impl TryAction for Rejoin {
                 return Err(ActionError::refused(format!("{reason}; `mysql.rejoin` saves and rebuilds such a server")));
             }
             let (params, clients) = (&self.params, &*self.clients);
-            replace(&mut Rebuild { context, params, clients, link: &link, reason, pair: &mut pair }, params.discard)
-                .await?;
+            replace(
+                &mut Rebuild { context, params, clients, link: &link, reason, pair: &mut pair, listing: None },
+                params.discard,
+            )
+            .await?;
             read_only::set(context, &mut pair.server, &pair.own).await?;
             if let Some(reason) = self.replicate(context, &mut pair, &link).await? {
                 return Err(ActionError::refused(format!("it was rebuilt, but {reason}")));
@@ -348,6 +370,7 @@ impl TryAction for Rejoin {
             return Ok(Verified::yes(evidence));
         }
         let (summary, outputs) = match pair.records(&self.clients).await?.report(context, &mut pair.source).await? {
+            Some(record) if *record.stranded.stranded() == StrandedWrites::NONE => describe_untouched(None),
             Some(record) if record.gtids.is_empty() => {
                 let note = format!(
                     "It may have had writes that its GTIDs do not show, and was rebuilt because {}",
@@ -356,7 +379,8 @@ impl TryAction for Rejoin {
                 (record.stranded.to_string(), record.stranded.outputs(UNIT, &note))
             }
             Some(record) => {
-                (format!("{} (GTIDs {})", record.stranded, one_line(&record.gtids)), record.stranded.outputs(UNIT, ""))
+                let outputs = record.stranded.outputs(UNIT, record.listing.as_deref().unwrap_or_default());
+                (format!("{} (GTIDs {})", record.stranded, one_line(&record.gtids)), outputs)
             }
             None => describe_untouched(binary_log::filter(&mut pair.server).await?),
         };

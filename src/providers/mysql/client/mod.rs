@@ -1,6 +1,6 @@
 //! Connects to one MySQL or MariaDB server, and runs statements with deadlines.
 
-pub(super) mod address;
+pub(crate) mod address;
 pub(super) mod error;
 pub(super) mod option_file;
 pub(super) mod row;

@@ -9,6 +9,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::primaries::Server;
 use crate::mysql::client::error::ClientError;
+use crate::mysql::server::contents;
 use crate::mysql::server::reused_gtids::{self, Reuse};
 
 /// The shortest pause before a comparison is repeated without a restart.
@@ -25,6 +26,8 @@ static TURNS: Semaphore = Semaphore::const_new(16);
 pub(super) struct Divergence {
     /// It outlasts the loss of the source, which is when it matters most.
     is_found: bool,
+    /// True if the replica has none of its source's tables.
+    pub(super) is_empty: bool,
     running: Option<AbortOnDropHandle<Comparison>>,
     last: Option<Comparison>,
     /// The number of comparisons in a row that have failed.
@@ -35,6 +38,7 @@ struct Comparison {
     begun_at: Instant,
     took: Duration,
     result: Result<Reuse, ClientError>,
+    is_empty: bool,
 }
 
 impl Divergence {
@@ -43,7 +47,8 @@ impl Divergence {
         if let Some(finished) = self.running.as_mut().and_then(FutureExt::now_or_never) {
             self.running = None;
             self.last = finished.ok();
-            if let Some(Comparison { result: Ok(reuse), .. }) = self.last {
+            if let Some(Comparison { result: Ok(reuse), is_empty, .. }) = self.last {
+                self.is_empty = is_empty;
                 self.is_found = reuse == Reuse::Found;
                 self.failures = 0;
             } else {
@@ -78,8 +83,14 @@ async fn compare(replica: Arc<Server>, source: Arc<Server>) -> Comparison {
     let _turn = TURNS.acquire().await;
     let begun_at = Instant::now();
     let deadline = begun_at + reused_gtids::TIMEOUT;
+    let mut is_empty = false;
     let comparison = async {
         let (mut replica, mut source) = (replica.connect(deadline).await?, source.connect(deadline).await?);
+        if contents::is_empty(&mut replica).await? && !contents::is_empty(&mut source).await? {
+            // Otherwise it may still get them.
+            is_empty = contents::missing_schema(&mut replica, &mut source).await?.is_some();
+            return Ok(Reuse::Undecided);
+        }
         reused_gtids::compare(&mut replica, &mut source).await
     };
     let result = tokio::time::timeout_at(deadline.into(), comparison).await.unwrap_or(Err(ClientError::Timeout));
@@ -87,5 +98,5 @@ async fn compare(replica: Arc<Server>, source: Arc<Server>) -> Comparison {
         let (replica, source) = (&replica.address.host, &source.address.host);
         tracing::warn!("the binary logs of {replica} and its source {source} were not compared: {error}");
     }
-    Comparison { begun_at, took: begun_at.elapsed(), result }
+    Comparison { begun_at, took: begun_at.elapsed(), result, is_empty }
 }

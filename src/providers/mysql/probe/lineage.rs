@@ -64,6 +64,12 @@ impl Link {
         if is_repeated && facts.offset.is_some() && self.divergence.update(replica, source) {
             facts.set(Symptom::Diverged);
         }
+        if self.divergence.is_empty {
+            // Its position is in no history of the source's data.
+            (facts.streaming, facts.history) = (Some(false), Some("empty".to_owned()));
+            facts.set(Symptom::ReplicationBroken);
+            facts.replication_error = Some("it has none of its source's tables".to_owned());
+        }
     }
 
     /// Returns the number of transactions that a MySQL source lacks because it was replaced by an empty or older server.

@@ -10,6 +10,7 @@ use crate::mysql::client::address::SslMode;
 use crate::mysql::client::error::ClientError;
 use crate::mysql::client::{Session, quote};
 use crate::sdk::action::progress;
+use crate::sdk::action::progress::CopyMeter;
 use crate::sdk::failure::{Failure, FailureKind, WriteFailure};
 use crate::sdk::rejoin::receipt::Proof;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
@@ -20,7 +21,7 @@ const INSTALL_PLUGIN: &str = "INSTALL PLUGIN clone SONAME 'mysql_clone.so'";
 pub(super) const INCOMPLETE_QUERY: &str = "SELECT 1 FROM performance_schema.clone_status AS s, \
     performance_schema.clone_progress AS p WHERE s.DESTINATION = 'LOCAL INSTANCE' AND s.STATE <> 'Completed' \
     AND p.STAGE = 'DROP DATA' AND p.STATE <> 'Not Started'";
-const PROGRESS_QUERY: &str = "SELECT SUM(DATA) DIV 1048576 AS done, SUM(ESTIMATE) DIV 1048576 AS total \
+const PROGRESS_QUERY: &str = "SELECT SUM(DATA) AS done, SUM(ESTIMATE) AS total \
     FROM performance_schema.clone_progress";
 const RESULT_QUERY: &str = "SELECT STATE, (SELECT SUM(DATA) FROM performance_schema.clone_progress) AS bytes \
     FROM performance_schema.clone_status";
@@ -46,12 +47,13 @@ fn report_progress(server: &Session, phase: &'static str) -> impl Future<Output 
     let (address, ip, deadline) = (server.address.clone(), server.ip, server.deadline);
     Box::pin(async move {
         progress::report(phase);
+        let mut meter = CopyMeter::start();
         loop {
             tokio::time::sleep(PROGRESS_INTERVAL).await;
             let Ok(mut session) = Session::open(&address, &[ip], deadline).await else { continue };
             while let Ok(mut rows) = session.query(PROGRESS_QUERY).await {
                 let row = rows.pop().unwrap_or_default();
-                progress::report(&format!("{phase}: {} of {} MiB", row.number("done"), row.number("total")));
+                progress::report(&format!("{phase}: {}", meter.describe(row.number("done"), row.number("total"))));
                 tokio::time::sleep(PROGRESS_INTERVAL).await;
             }
         }

@@ -16,6 +16,7 @@ use crate::mysql::client::{Flavor, Session, quote, quote_identifier};
 use crate::mysql::server::events::{self, Events};
 use crate::mysql::server::gtid::Gtids;
 use crate::sdk::action::progress;
+use crate::sdk::action::progress::CopyMeter;
 use crate::sdk::failure::{Failure, one_line};
 use crate::sdk::host::process::{Capture, DEFAULT_PATH, Retain, Running, Termination, isolated_command};
 use crate::sdk::rejoin::room::RESERVE_BYTES;
@@ -90,7 +91,7 @@ pub(crate) async fn estimate_bytes(server: &mut Session) -> Result<u64, Failure>
 pub(crate) async fn rehearse(source: &Session) -> Result<(), Failure> {
     let mut command = command(DUMP, source)?;
     command.arg("--no-data");
-    let result = dump(command, &mut tokio::io::sink(), None).await;
+    let result = dump(command, &mut tokio::io::sink(), None, 0).await;
     result.map(drop).map_err(|error| Failure::refused(format!("the primary cannot be copied: {error}")))
 }
 
@@ -133,13 +134,18 @@ async fn unless_silent<T>(transfer: impl Future<Output = io::Result<T>>) -> io::
 
 /// Runs `mariadb-dump` into `sink`, and returns the position of its snapshot. `disk` is the directory that must keep
 /// free space.
-async fn dump(mut command: Command, sink: &mut (impl AsyncWrite + Unpin), disk: Option<&Path>) -> io::Result<Gtids> {
+async fn dump(
+    mut command: Command,
+    sink: &mut (impl AsyncWrite + Unpin),
+    disk: Option<&Path>,
+    expected_bytes: u64,
+) -> io::Result<Gtids> {
     let mut program = Running::start(command.args(DUMP_OPTIONS))?;
     let mut reader = BufReader::new(program.child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?);
     let transfer = async move {
         let (mut line, mut position, mut unchecked) = (Vec::new(), None, CHUNK_BYTES);
         let mut is_line_start = true;
-        let (mut total, mut report_at) = (0_u64, 0);
+        let (mut total, mut report_at, mut meter) = (0_u64, 0, CopyMeter::start());
         let phase = if disk.is_some() { "saving its data" } else { "copying the source" };
         while unless_silent((&mut reader).take(CHUNK_BYTES).read_until(b'\n', &mut line)).await? > 0 {
             if let Some(rest) = line.strip_prefix(POSITION_PREFIX)
@@ -162,7 +168,7 @@ async fn dump(mut command: Command, sink: &mut (impl AsyncWrite + Unpin), disk: 
             total += line.len() as u64;
             let mebibytes = total >> 20;
             if mebibytes >= report_at {
-                progress::report(&format!("{phase}: {mebibytes} MiB"));
+                progress::report(&format!("{phase}: {}", meter.describe(total, expected_bytes)));
                 report_at = mebibytes + PROGRESS_MIB;
             }
             is_line_start = line.ends_with(b"\n");
@@ -190,12 +196,13 @@ pub(crate) async fn save(
         command.arg(format!("--ignore-table={view}"));
         header += &format!("-- Left out, because it is invalid: the view {}\n", one_line(view));
     }
+    let expected_bytes = estimate_bytes(server).await?;
     let write = async {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).await?;
         let file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&partial).await?;
         let mut file = BufWriter::new(file);
         file.write_all(header.as_bytes()).await?;
-        dump(command, &mut file, Some(directory)).await?;
+        dump(command, &mut file, Some(directory), expected_bytes).await?;
         file.get_ref().sync_all().await?;
         fs::rename(&partial, &path).await?;
         fs::File::open(directory).await?.sync_all().await
@@ -253,11 +260,12 @@ async fn settle_events(context: &ActionContext, server: &mut Session, was_schedu
 pub(crate) async fn copy(
     context: &ActionContext,
     server: &mut Session,
-    source: &Session,
+    source: &mut Session,
     known: &Gtids,
     saved: Option<&str>,
 ) -> ActionResult<()> {
     let (dumper, mut loader) = (command(DUMP, source)?, loader(server, Stdio::piped())?);
+    let expected_bytes = estimate_bytes(source).await?;
     let was_scheduler_on = events::is_scheduler_on(server).await?;
     if was_scheduler_on {
         server.execute(context, "SET GLOBAL event_scheduler = OFF").await?;
@@ -268,7 +276,7 @@ pub(crate) async fn copy(
         let mut input = BufWriter::new(program.child.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?);
         // The loader ends when `input` is dropped. Its error explains a broken pipe.
         let feed = async move {
-            match dump(dumper, &mut input, None).await {
+            match dump(dumper, &mut input, None, expected_bytes).await {
                 Err(error) if error.kind() == io::ErrorKind::TimedOut => Err(error),
                 position => Ok(position),
             }

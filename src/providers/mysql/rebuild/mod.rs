@@ -3,6 +3,7 @@
 pub(super) mod clone;
 pub(super) mod dump;
 pub(super) mod link;
+mod listing;
 pub(super) mod pair;
 pub(super) mod record;
 pub(super) mod steps;

@@ -3,9 +3,9 @@
 use super::file_name;
 use super::record::RecordStore;
 use crate::mysql::client::{Session, connect};
-use crate::mysql::server::epoch;
 use crate::mysql::server::layout::{fetch_unmanaged, require_gtids};
 use crate::mysql::server::state::State;
+use crate::mysql::server::{contents, epoch};
 use crate::mysql::settings::MysqlRejoin;
 use crate::sdk::clients::Clients;
 use crate::sdk::failure::Failure;
@@ -20,6 +20,12 @@ pub(crate) struct Pair {
 }
 
 impl Pair {
+    /// True for an empty server that replication alone is not known to fill.
+    pub(crate) async fn needs_first_copy(&mut self) -> Result<bool, Failure> {
+        let is_related = self.own.executed.shares_history(&self.primary.executed);
+        Ok(contents::is_empty(&mut self.server).await? && !(is_related && contents::is_empty(&mut self.source).await?))
+    }
+
     /// Reads both states again, the server's first.
     pub(crate) async fn refresh(&mut self) -> Result<(), Failure> {
         self.own = State::fetch(&mut self.server).await?;

@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 use super::link::Link;
 use super::pair::Pair;
 use super::record::Record;
-use super::{check_copyable, clone, dump, file_name, is_incomplete};
+use super::{check_copyable, clone, dump, file_name, is_incomplete, listing};
 use crate::mysql::client::Flavor;
+use crate::mysql::server::contents;
 use crate::mysql::server::gtid::Gtids;
 use crate::mysql::settings::MysqlRejoin;
 use crate::sdk::action::progress;
 use crate::sdk::clients::Clients;
-use crate::sdk::failure::Failure;
+use crate::sdk::failure::{Failure, one_line};
 use crate::sdk::rejoin::receipt::{Proof, Receipt};
 use crate::sdk::rejoin::steps::{Comparison, OldData, Replacement};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
@@ -29,6 +30,8 @@ pub(crate) struct Rebuild<'a> {
     pub(crate) link: &'a Link,
     pub(crate) reason: &'a str,
     pub(crate) pair: &'a mut Pair,
+    /// See [`Record::listing`].
+    pub(crate) listing: Option<String>,
 }
 
 /// Fails if the source could not be copied to the server.
@@ -53,11 +56,15 @@ impl OldData for Rebuild<'_> {
         let is_incomplete = is_incomplete(&mut pair.server, &pair.own).await?;
         // A clone that failed has dropped the GTIDs with the data.
         let is_emptied = pair.own.executed.is_empty() && is_incomplete;
-        if !pair.own.executed.shares_history(&pair.primary.executed) && !is_emptied && !self.params.discard {
-            return Err(ActionError::refused(
-                "it has no transaction in common with the source; check both URLs, or let it be overwritten with \
-                 `failoverd reprotect SERVICE --discard`",
-            ));
+        let is_related = pair.own.executed.shares_history(&pair.primary.executed);
+        let is_new = !is_incomplete && !is_related && contents::is_empty(&mut pair.server).await?;
+        if !is_related && !is_new && !is_incomplete && !self.params.discard {
+            let (own, other) =
+                (contents::describe(&mut pair.server).await?, contents::describe(&mut pair.source).await?);
+            return Err(ActionError::refused(one_line(&format!(
+                "it has no transaction in common with the source; check both URLs, or have it saved and overwritten \
+                 with `failoverd reprotect SERVICE --discard`: {own}, and the source {other}"
+            ))));
         }
         let explain = |failure: Failure| Failure { reason: format!("{}, but {failure}", self.reason), ..failure };
         check_source(pair).await.map_err(explain)?;
@@ -65,6 +72,9 @@ impl OldData for Rebuild<'_> {
             // A server that is being overwritten must not look like a replica that could be promoted.
             pair.server.execute(self.context, "STOP REPLICA; RESET REPLICA ALL").await?;
             pair.refresh().await?;
+        }
+        if is_new {
+            return Ok(Comparison::NothingToSave);
         }
         // Since an earlier attempt, somebody may have written to the server or deleted its copy.
         if !is_incomplete {
@@ -89,12 +99,26 @@ impl OldData for Rebuild<'_> {
         let run = context.run.as_ref().map_or("none", |run| run.as_str());
         let name = file_name(&format!("{run}-{}-{}", context.step, context.attempt));
         let save_to = self.params.save_to.as_deref();
-        Ok(Some(match server.flavor {
+        let place = match server.flavor {
             Flavor::Mysql => clone::save(context, server, save_to, &name).await?,
             Flavor::Mariadb => {
                 dump::save(context, server, save_to.or(self.clients.local_files().stranded.as_deref()), &name).await?
             }
-        }))
+        };
+        // A copy of MySQL is on its own machine.
+        let directory =
+            save_to.filter(|_| server.flavor == Flavor::Mariadb).or(self.clients.local_files().stranded.as_deref());
+        if let Some(directory) = directory
+            && self.count().is_some()
+        {
+            match listing::save(context, self.pair, &directory.join(format!("{name}.transactions.txt"))).await {
+                Ok(note) => self.listing = Some(note),
+                Err(error) => {
+                    tracing::warn!("the stranded transactions are only in {place}: {}", error.into_failure()?)
+                }
+            }
+        }
+        Ok(Some(place))
     }
 
     fn count(&self) -> Option<u64> {
@@ -113,6 +137,7 @@ impl OldData for Rebuild<'_> {
             gtids: self.errant().to_string(),
             stranded: receipt.clone(),
             reason: self.reason.to_owned(),
+            listing: self.listing.clone(),
             reported_by: None,
         };
         // The connections may have been idle for hours, and the source may be a replica by now.

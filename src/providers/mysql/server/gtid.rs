@@ -132,6 +132,20 @@ impl Gtids {
         })
     }
 
+    /// Returns the transactions that both sets have.
+    pub(crate) fn shared_with(&self, other: &Self) -> Self {
+        if self.flavor == Flavor::Mysql {
+            return self.missing_from(&self.missing_from(other, ""), "");
+        }
+        let mut shared = Self::empty(self.flavor);
+        for (key, own) in &self.ranges {
+            if let Some(last) = own.last().min(other.ranges.get(key).and_then(|theirs| theirs.last())) {
+                shared.add(key.clone(), *last);
+            }
+        }
+        shared
+    }
+
     /// True if both sets have a transaction of the same server.
     pub(crate) fn shares_history(&self, other: &Self) -> bool {
         self.ranges.keys().any(|key| other.ranges.contains_key(key))

@@ -1,4 +1,4 @@
-//! Reads the beginning of a binary log as a replica does. No statement shows when a transaction was committed.
+//! Reads a binary log as a replica does. No statement shows when a transaction was committed.
 //! <https://dev.mysql.com/doc/dev/mysql-server/latest/page_protocol_replication.html>,
 //! <https://mariadb.com/kb/en/com_binlog_dump/>
 
@@ -7,7 +7,7 @@ use std::panic::AssertUnwindSafe;
 use futures::{FutureExt, TryStreamExt};
 use mysql_async::binlog::EventType;
 use mysql_async::binlog::events::{Event, GtidEvent};
-use mysql_async::{BinlogStreamRequest, GnoInterval, Sid};
+use mysql_async::{BinlogStream, BinlogStreamRequest, GnoInterval, Sid};
 
 use super::gtid::Gtids;
 use crate::mysql::client::error::ClientError;
@@ -21,7 +21,7 @@ const MARIADB_GTID_EVENT: u8 = 162;
 const MARIADB_SETUP: &str = "SET @mariadb_slave_capability = 4";
 
 /// Where to begin reading.
-pub(super) enum Start<'a> {
+pub(crate) enum Start<'a> {
     File(&'a str),
     /// At the first transaction that is not in this set.
     After(&'a Gtids),
@@ -35,14 +35,14 @@ pub(super) struct Beginning {
     pub(super) first: Option<Transaction>,
 }
 
-pub(super) struct Transaction {
-    pub(super) gtid: Gtids,
+pub(crate) struct Transaction {
+    pub(crate) gtid: Gtids,
     /// By the clock of the server on which it originated, also in the log of a replica.
-    pub(super) committed_at: u64,
+    pub(crate) committed_at: u64,
 }
 
-/// Reads up to the first transaction, on a connection of its own. The caller bounds the time.
-pub(super) async fn read_beginning(server: &Session, start: Start<'_>) -> Result<Beginning, ClientError> {
+/// Requests the events up to the present end of the log, on a connection of their own.
+pub(crate) async fn open(server: &Session, start: Start<'_>) -> Result<BinlogStream, ClientError> {
     let mut session = Session::open(&server.address, &[server.ip], server.deadline).await?;
     if session.flavor == Flavor::Mariadb {
         session.query(MARIADB_SETUP).await?;
@@ -56,13 +56,18 @@ pub(super) async fn read_beginning(server: &Session, start: Start<'_>) -> Result
             request
         }
     };
+    Ok(session.into_connection()?.get_binlog_stream(request).await?)
+}
+
+/// Reads up to the first transaction. The caller bounds the time.
+pub(super) async fn read_beginning(server: &Session, start: Start<'_>) -> Result<Beginning, ClientError> {
+    let events = open(server, start).await?;
     // The driver panics at an event that is shorter than its header says.
-    let result = AssertUnwindSafe(read_events(session, request)).catch_unwind().await;
+    let result = AssertUnwindSafe(read_events(events)).catch_unwind().await;
     result.unwrap_or_else(|_| Err(ClientError::Protocol("an event of the binary log is truncated".into())))
 }
 
-async fn read_events(session: Session, request: BinlogStreamRequest<'_>) -> Result<Beginning, ClientError> {
-    let mut events = session.into_connection()?.get_binlog_stream(request).await?;
+async fn read_events(mut events: BinlogStream) -> Result<Beginning, ClientError> {
     let mut beginning = Beginning::default();
     while let Some(event) = events.try_next().await? {
         let created_at = event.fde().create_timestamp();
@@ -83,7 +88,7 @@ async fn read_events(session: Session, request: BinlogStreamRequest<'_>) -> Resu
 }
 
 /// Returns the transaction that an event begins.
-fn parse_transaction(event: &Event) -> Option<Transaction> {
+pub(crate) fn parse_transaction(event: &Event) -> Option<Transaction> {
     let header = event.header();
     if header.event_type_raw() == MARIADB_GTID_EVENT {
         let gtid = parse_mariadb_gtid(event.data(), header.server_id())?;

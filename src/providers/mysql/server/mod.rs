@@ -1,6 +1,7 @@
 //! The state of one server, and the changes that several actions make to it.
 
 pub(super) mod binary_log;
+pub(super) mod contents;
 pub(super) mod epoch;
 pub(super) mod events;
 pub(super) mod gtid;

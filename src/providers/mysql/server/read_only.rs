@@ -146,7 +146,8 @@ pub(crate) async fn restart_problem(
             if survives {
                 return Ok(None);
             }
-            "set read_only in its option file, and `starts_read_only = true`"
+            "set read_only in its option file, and `starts_read_only = true`; then run `SET GLOBAL read_only = 0` on \
+             the primary, or restart it"
         }
     };
     Ok(Some(format!("the fence will not survive a restart of the server: {remedy}")))

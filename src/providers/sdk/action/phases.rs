@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use jiff::{SignedDuration, Timestamp};
 
-use crate::sdk::clients::Failure;
+use crate::sdk::failure::Failure;
 use crate::sdk::traits::ActionContext;
 use kernel::model::{Applied, HumanDuration, Observed, Outputs, Verified};
 

@@ -6,8 +6,7 @@ use std::path::Path;
 use tokio::fs;
 use tokio::io::{AsyncRead, AsyncWriteExt};
 
-use crate::sdk::clients::Failure;
-use crate::sdk::failure::WriteFailure;
+use crate::sdk::failure::{Failure, WriteFailure};
 use crate::sdk::rejoin::room::RESERVE_BYTES;
 use crate::sdk::traits::Permit;
 

@@ -11,8 +11,8 @@ pub use super::dns_transport::{
     DnsTransport, RETRANSMIT_INTERVAL, build_query, exchange_framed, exchange_udp, frame, is_response_to,
 };
 use super::resolver::Resolver;
-use crate::sdk::clients::CONNECT_TIMEOUT;
 use crate::sdk::failure::Failure;
+use crate::sdk::net::CONNECT_TIMEOUT;
 use crate::sdk::traits::ParameterError;
 
 /// A string that is not a domain name.

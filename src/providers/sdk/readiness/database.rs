@@ -1,7 +1,7 @@
 //! The questions that decide whether a database could be failed over, and back. Every kind of database answers the
 //! same ones, in the readiness checks of its steps.
 
-use crate::sdk::clients::Failure;
+use crate::sdk::failure::Failure;
 use crate::sdk::readiness::acceptable_finding;
 use kernel::model::{Aspect, Finding};
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
 use crate::sdk::action::router::ASSUMED_TTL;
-use crate::sdk::clients::{Failure, FailureKind};
+use crate::sdk::failure::{Failure, FailureKind};
 use crate::sdk::traits::ReadyContext;
 use kernel::model::{Aspect, Finding};
 

@@ -10,8 +10,8 @@ use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::sdk::clients::CONNECT_TIMEOUT;
 use crate::sdk::failure::format_error_chain;
+use crate::sdk::net::CONNECT_TIMEOUT;
 use crate::sdk::net::resolver::{ResolveError, Resolver};
 use crate::sdk::net::tls::{TrustStore, VerifyMode, not_after};
 use kernel::model::{Aspect, Finding, HumanDuration};

@@ -22,6 +22,7 @@ use crate::postgres::follow::config_backup::ConfigBackup;
 use crate::postgres::follow::data_dir::{DirState, io_failure, run_blocking};
 use crate::postgres::follow::{Follow, disks};
 use crate::postgres::replication::held::OWN_TIMELINES;
+use crate::postgres::survey;
 use crate::sdk::action::phases::READ_TIMEOUT;
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::config::SecretText;
@@ -53,6 +54,14 @@ enum Attempt {
     Streams,
     /// The data cannot follow the primary.
     Unusable(Failure),
+}
+
+/// What a data directory is that may be replaced.
+#[derive(PartialEq, Eq)]
+enum Identity {
+    /// Another cluster than the primary's, which is proved to be empty.
+    NewCluster,
+    MayHaveData,
 }
 
 struct Rejoin<'a> {
@@ -97,7 +106,7 @@ impl Rejoin<'_> {
     /// Reports `activity` with the bytes that `work` has written below `path`.
     async fn with_progress<T>(&self, activity: &str, path: PathBuf, work: impl Future<Output = T>) -> T {
         self.report(activity);
-        progress::track(self.state, activity, path, work).await
+        progress::track(self.state, activity, path, 0, work).await
     }
 
     async fn run(&self) -> Result<String, Failure> {
@@ -135,9 +144,10 @@ impl Rejoin<'_> {
         // Read after the standby, so that one that follows cannot be ahead.
         let source = Source::fetch(self.url, self.server).await?;
         checks::try_replication(self.server, self.url, READ_TIMEOUT).await?;
+        let mut is_new = false;
         let has_data = match self.server.data_dir.state() {
             Ok(DirState::Present { .. }) => {
-                self.check_identity(&source).await?;
+                is_new = self.check_identity(&source).await? == Identity::NewCluster;
                 if is_standby && self.resumes_by_itself(&source).await? {
                     return Ok("it has resumed by itself".to_owned());
                 }
@@ -147,8 +157,15 @@ impl Rejoin<'_> {
             Err(_) if self.is_empty() => false,
             Err(failure) => return Err(failure),
         };
-        let mut data =
-            DataDirectory { job: self, source: &source, has_data, position, survey: None, method: Method::Copy };
+        let mut data = DataDirectory {
+            job: self,
+            source: &source,
+            has_data,
+            is_new,
+            position,
+            survey: None,
+            method: Method::Copy,
+        };
         replace(&mut data, self.discard).await.map_err(to_failure)?;
         self.finish(data.method, &source).await
     }
@@ -228,19 +245,31 @@ impl Rejoin<'_> {
         Ok(ControlData::parse(&self.server.run_tool("pg_controldata", &["-D"], READ_TIMEOUT).await?.output))
     }
 
-    /// Refuses to replace another cluster, or the primary itself, since a wrong address is the likely cause.
-    async fn check_identity(&self, source: &Source) -> Result<(), Failure> {
-        let other = self.control_data().await?.filter(|control| control.system_identifier != source.system_identifier);
-        if let Some(control) = other
-            && !self.discard
-        {
+    /// True if the server is empty, and no client can change that.
+    async fn stays_empty(&self, deadline: Instant) -> bool {
+        let is_empty =
+            async { survey::is_empty(&connect(&self.server.settings.url, None, deadline).await?, deadline).await };
+        self.server.observe(&mut None).await != (ServerState::Primary { read_only: false })
+            && is_empty.await.unwrap_or(false)
+    }
+
+    /// Refuses to replace the data of another cluster, or the primary itself, since a wrong address is the likely cause.
+    async fn check_identity(&self, source: &Source) -> Result<Identity, Failure> {
+        let is_other = self.control_data().await?.is_some_and(|own| own.system_identifier != source.system_identifier);
+        let deadline = Instant::now() + READ_TIMEOUT;
+        if is_other && self.stays_empty(deadline).await {
+            return Ok(Identity::NewCluster);
+        }
+        if is_other && !self.discard {
+            let (own, other) = tokio::join!(
+                survey::describe(&self.server.settings.url, deadline),
+                survey::describe(self.url, deadline)
+            );
             return Err(Failure::refused(format!(
-                "the data directory belongs to cluster {}, and the primary to {}; check `postgres.peers`, or replace \
-                 it with `failoverd reprotect SERVICE --discard`",
-                control.system_identifier, source.system_identifier
+                "it is another cluster than the primary; check `postgres.peers`, or have it saved and replaced with \
+                 `failoverd reprotect SERVICE --discard`. It has {own}, and the primary {other}"
             )));
         }
-        let deadline = Instant::now() + READ_TIMEOUT;
         let start_time = |url| async move {
             let sql = "SELECT extract(epoch FROM pg_postmaster_start_time())::text";
             connect(url, None, deadline).await.ok()?.query_value(sql, deadline).await.ok()
@@ -249,7 +278,7 @@ impl Rejoin<'_> {
         if own.is_some() && own == start_time(self.url).await {
             return Err(Failure::refused("the peer's URL in `postgres.peers` leads to the agent's own server"));
         }
-        Ok(())
+        Ok(Identity::MayHaveData)
     }
 
     /// Stops the server, and returns what it has and the method that its state calls for.
@@ -376,9 +405,17 @@ impl Rejoin<'_> {
                 // One that still exists may be the last copy that `postgres.follow` left.
                 self.state.update(|state| state.owns_replaced = !server.data_dir.old_path().exists());
                 let copy = follow.replace_data(&self.context, &target, owner);
-                self.with_progress("copying the primary", server.data_dir.new_path(), copy)
-                    .await
-                    .map_err(to_failure)?;
+                let activity = "copying the primary";
+                self.report(activity);
+                progress::track(
+                    self.state,
+                    activity,
+                    server.data_dir.new_path(),
+                    self.size_of_primary().await.unwrap_or(0),
+                    copy,
+                )
+                .await
+                .map_err(to_failure)?;
             }
         }
         self.state.update(|state| {
@@ -390,6 +427,12 @@ impl Rejoin<'_> {
         server.configure("primary_slot_name", source.slot.as_deref().unwrap_or_default())?;
         server.configure(OWN_TIMELINES, "")?;
         self.start(source).await
+    }
+
+    async fn size_of_primary(&self) -> Result<u64, Failure> {
+        let (sql, deadline) =
+            ("SELECT sum(pg_database_size(oid))::text FROM pg_database", Instant::now() + READ_TIMEOUT);
+        connect(self.url, None, deadline).await?.query_count(sql, deadline).await
     }
 
     /// Returns the primary's address. The standby keeps its name, by which commits may wait for it.
@@ -486,6 +529,8 @@ struct DataDirectory<'a> {
     job: &'a Rejoin<'a>,
     source: &'a Source,
     has_data: bool,
+    /// See [`Identity::NewCluster`].
+    is_new: bool,
     /// The end of the WAL, if the server ran in recovery.
     position: Option<u64>,
     survey: Option<Survey>,
@@ -498,6 +543,9 @@ impl OldData for DataDirectory<'_> {
             return Ok(Comparison::NothingToSave);
         }
         let (survey, method) = self.job.stop_and_compare(self.source, self.position).await?;
+        if self.is_new {
+            return Ok(Comparison::NothingToSave);
+        }
         let state = self.job.state.get();
         let is_saved = state.saved_version.as_ref() == Some(&survey.version);
         (self.survey, self.method) = (Some(survey), method);

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::{Autoscaler, AutoscalerState, Bounds};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, as_verified, call_deadline};
-use crate::sdk::clients::Failure;
+use crate::sdk::failure::Failure;
 use crate::sdk::traits::{Action, ActionContext, AnyAction, Denied, ReadyContext};
 use kernel::model::{Applied, Finding, Observed, Verified};
 

@@ -95,7 +95,9 @@ async fn readiness_lists_what_the_standby_lacks_and_checks_its_key() -> Result<(
              database.rds = {{ instance = 'shop', kms_key = {{ {EAST} = {key}, {WEST} = 'alias/missing' }} }}"
         );
         std::fs::write(shop.config(), config)?;
-        anyhow::Ok(shop.command(&["readiness", "--local"]).run(crate::actions::WAIT_TIMEOUT * 2).await?.stdout)
+        anyhow::Ok(
+            shop.command(&["readiness", "--local", "--verbose"]).run(crate::actions::WAIT_TIMEOUT * 2).await?.stdout,
+        )
     };
     let is_protected = |output: &str| output.contains("shop: failover from us-east-1 to us-west-2  ready");
     modify(&moto, &[("DBInstanceClass", "db.r6g.4xlarge"), ("MultiAZ", "true")]).await?;
