@@ -1,7 +1,6 @@
 //! Former paths below `cli`.
 
 pub(crate) mod args {
-    pub use crate::cli::args::CliCommand as Verb;
     pub use crate::cli::commands::history::{
         audit::AuditCommand as Audit, backtest::BacktestArgs as Backtest, matrix::MatrixArgs, replay::ReplayArgs,
         report::ReportArgs,
@@ -13,7 +12,7 @@ pub(crate) mod args {
         follow_up::FollowUpCommand as FollowUpVerb, mode::ModeArg, readiness::ReadinessArgs as Readiness,
     };
     pub use crate::cli::commands::setup::certs::CertsCommand as Certs;
-    pub use crate::cli::manual::options::ManArgs;
+    pub use crate::cli::commands::setup::man::ManArgs;
     pub use crate::cli::options::{DEFAULT_CONFIG, Global};
 }
 pub mod args_declare {

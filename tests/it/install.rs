@@ -42,6 +42,22 @@ async fn aws_sandbox_proves_the_service_and_leaves_nothing() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "make faults"]
+async fn aws_sandbox_proves_aurora_with_ecs() -> Result<()> {
+    run_script_for(Duration::from_mins(15), "aws_sandbox.py", |script| script.args(["aurora", "aurora_killed"])).await
+}
+
+#[tokio::test]
+async fn one_postgresql_server_becomes_protected_as_the_guide_says() -> Result<()> {
+    run_script_for(Duration::from_mins(10), "first_standby.sh", |script| script.arg("postgresql")).await
+}
+
+#[tokio::test]
+async fn one_mariadb_server_becomes_protected_as_the_guide_says() -> Result<()> {
+    run_script_for(Duration::from_mins(10), "first_standby.sh", |script| script.arg("mariadb")).await
+}
+
+#[tokio::test]
 async fn init_follows_names_to_resources_with_generated_names() -> Result<()> {
     let moto = Moto::start().await?;
     run_script("aws_init.py", |script| script.envs(moto.env())).await

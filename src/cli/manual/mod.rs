@@ -8,16 +8,15 @@ mod configuration;
 mod doc_tests;
 mod kinds;
 mod metrics;
-pub(crate) mod options;
 mod page;
 
 use std::path::Path;
 
 use clap_mangen::Man;
 
-use self::options::ManArgs;
 use self::page::{Page, to_markdown};
 use super::args::CommandLine;
+use super::commands::setup::man::ManArgs;
 use super::exit::{Exit, Failure, not_found, print, print_verbatim};
 
 fn pages() -> Result<Vec<Page>, Failure> {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 
+use super::init_database::DatabaseFiles;
 use crate::cli::commands::operate;
 use crate::cli::context::Context;
 use crate::cli::exit::{Exit, Failure, print, print_json};
@@ -68,7 +69,8 @@ pub struct InitArgs {
     /// Read the Patroni cluster with this REST API; repeat it for the standby cluster
     #[arg(long, value_name = "URL")]
     pub patroni: Vec<String>,
-    /// Read the PostgreSQL, MySQL, Redis or Valkey server with this URL; give it twice, for a primary and its standby
+    /// Read the PostgreSQL, MySQL, Redis or Valkey server with this URL; give it twice: for a primary, and for its standby or
+    /// an empty server
     #[arg(long = "database", visible_alias = "redis", value_name = "URL")]
     pub redis: Vec<String>,
     /// Name of the service, if exactly one is found; with --aws, the DNS name that its customers use selects it
@@ -96,7 +98,7 @@ pub(crate) async fn run(global: &Global, args: &InitArgs) -> Result<(), Failure>
         )));
     }
     let args = prompt_for_args(args.clone())?;
-    let mut draft = discover(&args).await;
+    let (mut draft, database) = discover(&args, &path).await?;
     if draft.probe_count == 0 {
         return Err(Failure::new(
             Exit::Failed,
@@ -106,18 +108,31 @@ pub(crate) async fn run(global: &Global, args: &InitArgs) -> Result<(), Failure>
     }
     let mut header = if args.local { local_settings(&path)? } else { String::new() };
     header += &finish_draft(&mut draft, &args);
+    let mut instructions = Vec::new();
+    if let Some(files) = &database {
+        if !args.force {
+            files.check_unused()?;
+        }
+        let service = draft.service_of(files.pair().kind()).unwrap_or_default();
+        files.write(service, args.local)?;
+        header += &files.tables();
+        instructions = files.instructions(service);
+    }
     write_validated(&path, &draft.render(&header))?;
     if global.json {
         return print_json(
-            &serde_json::json!({ "file": path, "found": draft.summaries, "not_found_out": draft.open_questions }),
+            &serde_json::json!({ "file": path, "found": draft.summaries, "not_found_out": draft.open_questions, "database": instructions }),
         );
     }
     let list = |lines: &[String]| lines.iter().map(|line| format!("  - {}\n", sanitize(line))).collect::<String>();
     let (file, summary, open) = (path.display(), list(&draft.summaries), list(&draft.open_questions));
+    let todo =
+        if instructions.is_empty() { String::new() } else { format!("The database:\n{}\n", list(&instructions)) };
     print(&format!(
-        "Wrote {file}, in mode alert-only.\n{summary}\nNot discovered:\n{open}\nNext: failoverd check --explain -c {file}\n"
+        "Wrote {file}, in mode alert-only.\n{summary}\nNot discovered:\n{open}\n{todo}Next: failoverd check --explain -c {file}\n"
     ))?;
-    if was_starter { show_daemon_status(global).await } else { Ok(()) }
+    let has_standby = database.is_none_or(|files| !files.pair().needs_copy());
+    if was_starter && has_standby { show_daemon_status(global).await } else { Ok(()) }
 }
 
 /// Prompts for the missing arguments if no flag says what to watch.
@@ -155,7 +170,7 @@ fn prompt_for_args(mut args: InitArgs) -> Result<InitArgs, Failure> {
 }
 
 /// Discovers resources from all sources. A source that fails is reported and does not stop the others.
-async fn discover(args: &InitArgs) -> Draft {
+async fn discover(args: &InitArgs, config: &Path) -> Result<(Draft, Option<DatabaseFiles>), Failure> {
     let (mut draft, clients) = (Draft::default(), Clients::new(&Default::default()));
     draft.rto = args.rto;
     draft.service_name.clone_from(&args.service);
@@ -205,9 +220,16 @@ async fn discover(args: &InitArgs) -> Draft {
     for url in &args.patroni {
         results.push(("Patroni", monitoring::discover_patroni(&mut draft, &clients, url).await));
     }
+    let mut database = None;
     if !args.redis.is_empty() {
         let source = if args.redis.iter().all(|url| url.starts_with("redis")) { "Redis" } else { "The database" };
-        results.push((source, database_pair::discover(&mut draft, &args.redis, regions, deadline()).await));
+        match database_pair::Pair::survey(&args.redis, regions, deadline()).await {
+            Ok(pair) => {
+                let files = database.insert(DatabaseFiles::new(pair, config)?);
+                results.push((source, Ok(files.pair().declare(&mut draft, &files.entries()))));
+            }
+            Err(failure) => results.push((source, Err(failure))),
+        }
     }
     monitoring::declare_patroni(&mut draft, regions);
     draft.declare_services(regions, health, args.rpo);
@@ -220,7 +242,7 @@ async fn discover(args: &InitArgs) -> Draft {
             )),
         }
     }
-    draft
+    Ok((draft, database))
 }
 
 /// Returns the settings that keep the daemon's files beside the configuration. They continue the table `[daemon]`.
@@ -248,6 +270,13 @@ fn finish_draft(draft: &mut Draft, args: &InitArgs) -> String {
         "The file holds the URL of the webhook.",
         "webhook = { url = { file = \"/etc/failoverd/chat.url\" } }",
     );
+    draft.suggest(
+        "severities",
+        "outage",
+        "With a receiver `pager` too: an outage that is over within 25 s, such as a deploy, then wakes nobody.",
+        "routes = [\"chat\"]\n#escalate = [{ after = \"25s\", routes = [\"pager\"], to = \"on-call\" }]",
+    );
+    draft.suggest("severities", "other", "What is no outage still pages at once.", "routes = [\"pager\"]");
     let regions = [(&args.primary_region, "primary"), (&args.backup_region, "backup")].into_iter();
     let regions =
         regions.filter_map(|(name, role)| Some(format!("\n[regions.{}]\nrole = \"{role}\"\n", quoted(name.as_ref()?))));

@@ -6,6 +6,8 @@ pub mod check;
 pub mod dry_run;
 pub(crate) mod expand;
 pub mod init;
+mod init_database;
+pub(crate) mod man;
 pub mod notify;
 pub(crate) mod permissions;
 pub(crate) mod probes;
