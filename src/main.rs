@@ -29,13 +29,19 @@ fn main() -> ExitCode {
         AnyVerb::Released(CliCommand::Run { alert_only }) => run(&cli.global, Mode::Daemon { alert_only: *alert_only }),
         AnyVerb::Released(CliCommand::Witness { name }) => run(&cli.global, Mode::Witness { name }),
         AnyVerb::Test(args) => cli::test(&cli.global, args),
-        AnyVerb::Released(subcommand) => build_runtime(tokio::runtime::Builder::new_current_thread())
-            .and_then(|runtime| runtime.block_on(cli::dispatch(&cli.global, subcommand))),
+        AnyVerb::Readiness { args, verbose } => {
+            block_on(cli::commands::operate::readiness::show(&cli.global, args, *verbose))
+        }
+        AnyVerb::Released(subcommand) => block_on(cli::dispatch(&cli.global, subcommand)),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(cli.global.json),
     }
+}
+
+fn block_on(command: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+    build_runtime(tokio::runtime::Builder::new_current_thread())?.block_on(command)
 }
 
 fn build_runtime(mut builder: tokio::runtime::Builder) -> Result<tokio::runtime::Runtime, Failure> {

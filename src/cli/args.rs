@@ -7,10 +7,12 @@ use super::commands::cluster;
 use super::commands::history::{audit, backtest, grade, matrix, replay, report, scorecard};
 use super::commands::operate::services::{pause, reprotect, switchover};
 use super::commands::operate::{approve, declare, drill, execute, failover, follow_up, mode, readiness, step};
-use super::commands::setup::{certs, init, notify, permissions, token};
-use super::{help, manual, options};
+use super::commands::setup::{certs, init, man, notify, permissions, token};
+use super::{help, options};
 use kernel::model::HumanDuration;
 
+#[doc(hidden)]
+pub use self::CliCommand as Verb;
 #[doc(hidden)]
 pub use crate::compat::cli::args::*;
 
@@ -84,6 +86,14 @@ pub enum AnyVerb {
     /// test fails or a history is wrong, and 2 if a file has errors.
     #[command(after_help = test::EXAMPLE)]
     Test(random::TestOrRandomArgs),
+    /// Show whether each plan could run, as of the daemon's last check
+    Readiness {
+        #[command(flatten)]
+        args: readiness::ReadinessArgs,
+        /// Show every check, also of the plans that are ready
+        #[arg(long, short)]
+        verbose: bool,
+    },
 }
 
 #[doc(hidden)]
@@ -451,7 +461,7 @@ pub enum CliCommand {
         shell: clap_complete::Shell,
     },
     /// Print a man page, or write all of them: commands, configuration, actions, probes, metrics and the API
-    Man(manual::options::ManArgs),
+    Man(man::ManArgs),
 }
 
 #[cfg(test)]
@@ -486,7 +496,7 @@ mod tests {
     fn help_lists_each_subcommand_once_within_80_columns() {
         let [short, mut listed]: [Vec<&str>; 2] = [help::TEMPLATE, help::FULL_TEMPLATE]
             .map(|text| text.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next()).collect());
-        assert_eq!(short.iter().filter(|name| listed.contains(name)).count(), 14);
+        assert_eq!(short.iter().filter(|name| listed.contains(name)).count(), 16);
         let cli = CommandLine::command();
         let visible = cli.get_subcommands().filter(|command| !command.is_hide_set());
         let mut defined: Vec<&str> = visible.map(clap::Command::get_name).collect();

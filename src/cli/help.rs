@@ -11,6 +11,8 @@ Start here:
   run          Run the daemon
   status       Show what has failed, what is being done, and what you can do
   services     Show where each service runs, and whether it is protected
+  reload       Load the changed configuration, and show the result
+  pause        Stop acting during maintenance, until `resume`
 
 In an outage:
   explain      Show why no failover happens now, and what would change that

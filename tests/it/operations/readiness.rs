@@ -26,7 +26,7 @@ async fn notifies_once_and_reports_drift_across_restart() -> Result<()> {
     write_script(&shop, "#!/bin/sh\n")?;
     let mut daemon = shop.start().await?;
     shop.run_failing(6, &["readiness"]).await?;
-    let text = shop.run_ok(&["readiness", "--now"]).await?;
+    let text = shop.run_ok(&["readiness", "--now", "--verbose"]).await?;
     assert_contains(&text, &["failover  ready", "prepare", "prepare.sh", "switch", "serves", "probe backup"]);
 
     std::fs::remove_file(shop.dir().join("prepare.sh"))?;
@@ -60,7 +60,10 @@ async fn notifies_once_and_reports_drift_across_restart() -> Result<()> {
     ensure!(local.status.code() == Some(5), "{local:?}");
     assert_contains(&local.stdout, &["- prepare: ", "checked by the daemon's probe backup"]);
     write_script(&shop, "#!/bin/sh\nexit 0\n")?;
-    assert_contains(&shop.run_ok(&["readiness", "--now"]).await?, &["failover  ready", "+ prepare: ", "bytes: 17"]);
+    assert_contains(
+        &shop.run_ok(&["readiness", "--now", "--verbose"]).await?,
+        &["failover  ready", "+ prepare: ", "bytes: 17"],
+    );
     shop.wait_for_notice("plan failover is ready again").await?;
     let notice_count = shop.notices().iter().filter(|subject| subject.contains("not ready")).count();
     ensure!(notice_count == 1, "told {notice_count} times");

@@ -10,7 +10,7 @@ use crate::cli::context::{Context, load_with_roles, now};
 use crate::cli::exit::{Exit, Failure, not_found, print, print_json};
 use crate::cli::options::Global;
 use crate::cli::render::Style;
-use crate::cli::render::operate::readiness::render_readiness;
+use crate::cli::render::operate::readiness::{render_readiness, render_summary};
 use crate::cli::service_names::{failover_plan, plan_named};
 use crate::readiness::{Baseline, Evaluator, PeerCertificates, ReadinessConfig, baseline_path};
 use kernel::model::{HumanDuration, PlanReadiness};
@@ -41,6 +41,12 @@ pub struct ReadinessArgs {
 /// # Errors
 /// Returns a [`Failure`], with exit code 5 if a plan is not ready, or 6 if one could not be checked completely.
 pub async fn readiness(global: &Global, args: &ReadinessArgs) -> Result<(), Failure> {
+    show(global, args, true).await
+}
+
+/// Like [`readiness`]. Without `verbose` or the name of a plan, what is ready gets one line.
+#[doc(hidden)]
+pub async fn show(global: &Global, args: &ReadinessArgs, verbose: bool) -> Result<(), Failure> {
     let view = if args.local {
         check_locally(global, args).await?
     } else {
@@ -66,7 +72,8 @@ pub async fn readiness(global: &Global, args: &ReadinessArgs) -> Result<(), Fail
     } else if view.rounds == 0 {
         print("readiness has not been checked yet; run `failoverd readiness --now`\n")?;
     } else {
-        print(&render_readiness(&plans, now(), &Style::detect()))?;
+        let render = if verbose || args.plan.is_some() { render_readiness } else { render_summary };
+        print(&render(&plans, now(), &Style::detect()))?;
     }
     let has_verdict = |verdict: &str| plans.iter().any(|plan| plan.verdict.name() == verdict);
     if has_verdict("not_ready") {

@@ -11,14 +11,15 @@ use crate::api::ClientError;
 use crate::cli::context::{Context, now};
 use crate::cli::exit::{Exit, Failure, print, print_verbatim};
 use crate::cli::render::Style;
-use crate::cli::render::operate::changes::{render_changes, render_run_changes};
-use crate::cli::render::operate::run::render_run;
+use crate::cli::render::operate::changes::{render_changes, render_progress, render_run_changes};
+use crate::cli::render::operate::run::render_result;
 use crate::cli::render::operate::status::render_status_within;
 use crate::cli::render::style::{Tone, terminal_size};
 use crate::cli::render::time::format_whole_seconds;
 use kernel::OperatorCommand;
 use kernel::model::{Epoch, RunId, RunResult};
 use kernel::report::view::{RunView, StatusView};
+use kernel::wording::names::Generated;
 
 /// Maximum time to wait for a restarting daemon.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(300);
@@ -49,6 +50,12 @@ impl Until {
 /// Returns a [`Failure`] if the daemon cannot be reached, or with exit code 1 if the run was aborted.
 pub(crate) async fn watch(context: &Context, until: Until) -> Result<(), Failure> {
     let mut screen = Screen::new(context.json, context.style);
+    if let Until::Ends(id) = &until
+        && let Ok(run) = context.client.run(id).await
+        && Generated::of_run(&run.scenario, &run.plan).is_some()
+    {
+        screen.only_run = Some(run.id);
+    }
     let mut wait = RunWait::new(until);
     let mut disconnected_since: Option<Instant> = None;
     let run = loop {
@@ -154,7 +161,7 @@ fn stream_ended_error(context: &Context) -> ClientError {
 /// Prints a finished run and converts its result into an exit code.
 async fn report_result(context: &Context, run: &RunView) -> Result<(), Failure> {
     if !context.json {
-        print(&format!("\n{}", render_run(run, now(), &context.style)))?;
+        print(&format!("\n{}", render_result(run, now(), &context.style)))?;
     }
     match run.result {
         Some(RunResult::Done) | None => Ok(()),
@@ -245,6 +252,8 @@ struct Screen {
     style: Style,
     mode: OutputMode,
     last: Option<StatusView>,
+    /// The move of a declared service that a command has started. Other changes then get no line.
+    only_run: Option<RunId>,
 }
 
 enum OutputMode {
@@ -267,7 +276,7 @@ impl Screen {
         } else {
             OutputMode::Lines(false)
         };
-        Self { style, mode, last: None }
+        Self { style, mode, last: None, only_run: None }
     }
 
     fn has_drawn(&self) -> bool {
@@ -276,7 +285,7 @@ impl Screen {
 
     /// Returns the previous view, in line mode only.
     fn previous_view(&self) -> Option<&StatusView> {
-        if matches!(self.mode, OutputMode::Lines(_)) { self.last.as_ref() } else { None }
+        if matches!(self.mode, OutputMode::Lines(_)) && self.only_run.is_none() { self.last.as_ref() } else { None }
     }
 
     /// Prints a line, in line mode only.
@@ -292,7 +301,14 @@ impl Screen {
             }
             OutputMode::Lines(reported) => {
                 *reported = false;
-                for line in render_changes(self.last.as_ref(), &view) {
+                let lines = match &self.only_run {
+                    Some(id) => {
+                        let run = view.active_runs().iter().find(|run| run.id == *id);
+                        run.map(|run| render_progress(self.last.as_ref(), run, view.at)).unwrap_or_default()
+                    }
+                    None => render_changes(self.last.as_ref(), &view),
+                };
+                for line in lines {
                     print(&format!("{line}\n"))?;
                 }
             }
@@ -339,7 +355,7 @@ impl Screen {
 
     fn finish(&self) {
         if let OutputMode::Terminal(bar) = &self.mode {
-            bar.abandon();
+            if self.only_run.is_some() { bar.finish_and_clear() } else { bar.abandon() }
         }
     }
 }

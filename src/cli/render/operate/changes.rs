@@ -1,6 +1,7 @@
 //! Output of `failoverd watch` without a terminal: one line per change.
 
 use std::collections::{HashMap, HashSet};
+use std::time::Duration;
 
 use super::run::state_label;
 use super::status::{format_cause, format_decision, truth_label};
@@ -8,8 +9,11 @@ use crate::cli::render::operate::impact::format_subject;
 use crate::cli::render::style::sanitize;
 use crate::cli::render::time::{absolute, format_span};
 use kernel::model::{Decision, WallTime};
-use kernel::report::view::{RunView, ScenarioView, StatusView};
+use kernel::report::view::{RunView, ScenarioView, StatusView, StepStateView};
 use kernel::wording::names::{plan_phrase, run_titles};
+
+/// The progress of a shorter step is not worth a line.
+const SLOW_STEP: Duration = Duration::from_secs(5);
 
 /// Returns one line for each difference in `new`. Without `old`, describes the whole initial state.
 pub fn render_changes(old: Option<&StatusView>, new: &StatusView) -> Vec<String> {
@@ -50,6 +54,23 @@ pub fn render_run_changes(before: &RunView, now: &RunView, at: WallTime) -> Vec<
         lines.push(format!("run {}: {result}", now.id));
     }
     with_timestamp(at, lines)
+}
+
+/// Returns a line for each step that takes long and has news, or that has stopped.
+pub(crate) fn render_progress(old: Option<&StatusView>, run: &RunView, at: WallTime) -> Vec<String> {
+    let before = old.and_then(|old| old.active_runs().iter().find(|before| before.id == run.id));
+    let news = run.steps.iter().enumerate().filter(|(index, step)| {
+        let previous = before.and_then(|before| before.steps.get(*index));
+        let is_slow = !step.state.is_terminal() && step.started.is_some_and(|started| at.since(started) > SLOW_STEP);
+        let needs_operator = step.state == StepStateView::Parked || step.stopped_by.is_some();
+        (is_slow || needs_operator)
+            && !step.detail.is_empty()
+            && previous.is_none_or(|previous| (previous.state, &previous.detail) != (step.state, &step.detail))
+    });
+    with_timestamp(
+        at,
+        news.map(|(_, step)| format!("step {} {}: {}", step.name, state_label(step.state), step.detail)).collect(),
+    )
 }
 
 fn with_timestamp(at: WallTime, lines: Vec<String>) -> Vec<String> {

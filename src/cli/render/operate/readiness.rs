@@ -1,9 +1,10 @@
 //! Output of `failoverd readiness`.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use crate::cli::render::style::{Style, Tone, render_table, sanitize};
-use crate::cli::render::time::{format_span, timestamp};
+use crate::cli::render::time::{format_span, format_whole_seconds, timestamp};
 use kernel::model::{Drift, Finding, PlanReadiness, Readiness, RegionName, StepCheck, StepReadiness, WallTime};
 use kernel::wording::names::PlanNames;
 
@@ -14,6 +15,28 @@ pub fn render_readiness(plans: &[&PlanReadiness], now: WallTime, style: &Style) 
     }
     let names: PlanNames<'_> = plans.iter().map(|plan| &plan.plan).collect();
     plans.iter().map(|plan| render_plan(plan, &names.title(&plan.plan), now, style)).collect::<Vec<_>>().join("\n")
+}
+
+/// Renders one line for each service whose plans are all ready, and each plan that is not in full.
+pub(crate) fn render_summary(plans: &[&PlanReadiness], now: WallTime, style: &Style) -> String {
+    if plans.is_empty() {
+        return render_readiness(plans, now, style);
+    }
+    let names: PlanNames<'_> = plans.iter().map(|plan| &plan.plan).collect();
+    let mut groups: BTreeMap<&str, Vec<&PlanReadiness>> = BTreeMap::new();
+    for plan in plans {
+        groups.entry(names.argument(&plan.plan)).or_default().push(plan);
+    }
+    groups.retain(|_, plans| plans.iter().all(|plan| plan.verdict == Readiness::Ready));
+    let mut text = String::new();
+    for (name, plans) in groups {
+        let age = now.since(plans.iter().map(|plan| plan.at).min().unwrap_or(now));
+        let (name, ready) = (style.paint(Tone::Head, &sanitize(name)), style.paint(Tone::Good, "ready"));
+        let _ = writeln!(text, "{name}  {ready}  checked {} ago", format_whole_seconds(age));
+    }
+    let others = plans.iter().filter(|plan| plan.verdict != Readiness::Ready);
+    let details = others.map(|plan| render_plan(plan, &names.title(&plan.plan), now, style));
+    Some(text).filter(|text| !text.is_empty()).into_iter().chain(details).collect::<Vec<_>>().join("\n")
 }
 
 fn tone(verdict: &Readiness) -> Tone {

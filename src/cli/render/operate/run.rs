@@ -6,10 +6,12 @@ use crate::cli::render::style::{Style, Tone, render_table, sanitize};
 use crate::cli::render::time::{format_span, format_whole_seconds, relative, table_time, timestamp};
 use kernel::model::{DrillVerdict, RunResult, WallTime};
 use kernel::report::view::{RunView, StepStateView, StepView};
-use kernel::wording::names::{heading, run_title, run_titles};
+use kernel::wording::names::{Generated, Procedure, heading, run_title, run_titles};
 
 /// Maximum number of runs summarized in one line each.
 const MAX_SUMMARY_LINES: usize = 20;
+/// The width of a short result that does not go to a terminal.
+const SHORT_WIDTH: u16 = 80;
 /// With room for fewer rows than this, the steps of none of several runs are shown.
 const MIN_ROWS_FOR_STEPS: usize = 4;
 
@@ -59,6 +61,39 @@ pub fn render_run(run: &RunView, now: WallTime, style: &Style) -> String {
         }
     }
     text
+}
+
+/// Renders the end of a run that a command has started. A declared service's move that is done gets a line for each
+/// step that has run.
+pub(crate) fn render_result(run: &RunView, now: WallTime, style: &Style) -> String {
+    let mut shown = with_deferred_steps(run);
+    let has_failure = shown.steps.iter().any(|step| step.state == StepStateView::Failed);
+    if run.result != Some(RunResult::Done) || has_failure || Generated::of_run(&run.scenario, &run.plan).is_none() {
+        return render_run(run, now, style);
+    }
+    let took = format!("took {}", format_span(run.ended.unwrap_or(now).since(run.started)));
+    let rto = rto_result(run, now).map(|(_, result)| format!("; RTO {result}")).unwrap_or_default();
+    shown.steps.retain(|step| step.state != StepStateView::Skipped || step.took.is_some());
+    let steps = step_lines(&shown, now, style, style.width.unwrap_or(SHORT_WIDTH).into());
+    let (id, title, done) = (&run.id, run_title(&run.scenario, &run.plan), style.paint(Tone::Good, "DONE"));
+    format!("{id}  {title}  {done}\n{steps}It {took}{rto}.\nThe details: `failoverd runs {id}`\n")
+}
+
+/// A generated failover tries to fence and to stop what it leaves, and does that again when the region returns.
+fn with_deferred_steps(run: &RunView) -> RunView {
+    let mut shown = run.clone();
+    if let Some(Generated { procedure: Procedure::Failover { from, .. }, .. }) =
+        Generated::of_run(&run.scenario, &run.plan)
+        && run.aborting_by.is_none()
+    {
+        for step in shown.steps.iter_mut().filter(|step| step.state == StepStateView::Failed) {
+            if matches!(step.name.as_str().split_once('-'), Some(("fence" | "stop", _))) {
+                step.state = StepStateView::Skipped;
+                step.detail = format!("left until {from} returns: {}", step.detail);
+            }
+        }
+    }
+    shown
 }
 
 /// Renders a run. If `is_one_of_several`, the suggested commands include the run's ID.
@@ -111,7 +146,7 @@ fn render(run: &RunView, is_one_of_several: bool, now: WallTime, style: &Style) 
             format_span(split.detect.get() + split.decide.get() + split.execute.get() + split.verify.get()),
         );
     }
-    text.push_str(&render_steps(run, now, style));
+    text.push_str(&render_steps(&with_deferred_steps(run), now, style));
     for step in run.steps.iter().filter(|step| needs_operator(step)) {
         let _ = writeln!(text, "{}", style.paint(Tone::Bad, &operator_hint(run, step, is_one_of_several)));
     }

@@ -130,7 +130,7 @@ async fn no_secret_is_printed_stored_or_sent() -> Result<()> {
         vec!["explain"],
         vec!["incidents", id],
         vec!["notices"],
-        vec!["readiness"],
+        vec!["readiness", "--verbose"],
         vec!["approve", id, "--yes"],
     ] {
         let _any_exit = shop.run(&args).await?;
