@@ -8,8 +8,11 @@ use pulldown_cmark::{Event, Options, Parser, Tag, html};
 use crate::console::render;
 use crate::report::page::STYLE;
 
-/// The folder of the manual in the project's repository.
-pub(crate) const MANUAL_URL: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs");
+/// The folder of the manual: where the package's builder has published it, or else where the package installs it.
+pub(crate) const MANUAL_URL: &str = match option_env!("FAILOVERD_MANUAL_URL") {
+    Some(url) if !url.is_empty() => url,
+    _ => "file:///usr/share/doc/failoverd",
+};
 
 static PAGE: LazyLock<String> = LazyLock::new(|| {
     let mut events: Vec<Event<'_>> =
