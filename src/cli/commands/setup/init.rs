@@ -24,6 +24,14 @@ use providers::sdk::host::private_file;
 /// The configuration that the package installs. An unmodified copy may be replaced.
 const STARTER: &str = include_str!("../../../../config/starter.toml");
 
+/// A service gets the first severity. What is no outage goes to the `routes` of all of them.
+const SEVERITIES: &str = r#"
+# A service that is back within 25 s, as after a deploy, wakes nobody. Everything else pages at once.
+#[severities]
+#outage = { routes = ["chat"], escalate = [{ after = "25s", routes = ["pager"], to = "on-call" }] }
+#P1 = { routes = ["pager"] }
+"#;
+
 /// `failoverd init`.
 #[derive(Clone, Debug, Args)]
 pub struct InitArgs {
@@ -264,23 +272,14 @@ fn finish_draft(draft: &mut Draft, args: &InitArgs) -> String {
         "Where this daemon runs. Set daemon.failure_domain; only from a third region can it protect both directions.",
     ];
     draft.open_questions.extend(open_points.map(str::to_owned));
-    draft.suggest(
-        "notify",
-        "chat",
-        "The file holds the URL of the webhook.",
-        "webhook = { url = { file = \"/etc/failoverd/chat.url\" } }",
-    );
-    draft.suggest(
-        "severities",
-        "outage",
-        "With a receiver `pager` too: an outage that is over within 25 s, such as a deploy, then wakes nobody.",
-        "routes = [\"chat\"]\n#escalate = [{ after = \"25s\", routes = [\"pager\"], to = \"on-call\" }]",
-    );
-    draft.suggest("severities", "other", "What is no outage still pages at once.", "routes = [\"pager\"]");
+    for receiver in ["chat", "pager"] {
+        let line = format!("webhook = {{ url = {{ file = \"/etc/failoverd/{receiver}.url\" }} }}");
+        draft.suggest("notify", receiver, "The file holds the URL of the webhook.", &line);
+    }
     let regions = [(&args.primary_region, "primary"), (&args.backup_region, "backup")].into_iter();
     let regions =
         regions.filter_map(|(name, role)| Some(format!("\n[regions.{}]\nrole = \"{role}\"\n", quoted(name.as_ref()?))));
-    regions.collect::<String>() + "\n#[anchors]\n#tcp = [\"1.1.1.1:443\", \"9.9.9.9:443\"]\n"
+    regions.collect::<String>() + "\n#[anchors]\n#tcp = [\"1.1.1.1:443\", \"9.9.9.9:443\"]\n" + SEVERITIES
 }
 
 /// Writes the file only if it passes validation, because a daemon may be watching it.

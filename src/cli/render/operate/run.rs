@@ -68,7 +68,8 @@ pub fn render_run(run: &RunView, now: WallTime, style: &Style) -> String {
 pub(crate) fn render_result(run: &RunView, now: WallTime, style: &Style) -> String {
     let mut shown = with_deferred_steps(run);
     let has_failure = shown.steps.iter().any(|step| step.state == StepStateView::Failed);
-    if run.result != Some(RunResult::Done) || has_failure || Generated::of_run(&run.scenario, &run.plan).is_none() {
+    let is_move = run.drill_on.is_none() && Generated::of_run(&run.scenario, &run.plan).is_some();
+    if run.result != Some(RunResult::Done) || has_failure || !is_move {
         return render_run(run, now, style);
     }
     let took = format!("took {}", format_span(run.ended.unwrap_or(now).since(run.started)));
