@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use super::render;
 use crate::model::response::guard_name::GuardName;
-use crate::model::{Hold, HumanDuration};
+use crate::model::{Cause, CauseKind, Hold, HumanDuration};
 use crate::wording::placement::StandbyFact;
 use crate::wording::views::*;
 

@@ -168,7 +168,7 @@ fn probe_secrets_are_redacted_in_diagnostics() {
         "http_sequence = { steps = [ { url = \"https://a/\", send = { form = { password = \"sesame\" } } } ] }",
         "http_sequence = { steps = [ { url = \"https://a/\", send = { json = { password = \"sesame\" } } } ] }",
     ] {
-        let diagnostics = ConfigDir::new(&format!("[probes.x]\n{kind}\n")).errors();
+        let diagnostics = ConfigDir::new(&format!("[probes.x]\n{kind}\n")).diagnostics();
         assert!(diagnostics.to_json().to_string().contains("secret"), "{kind}");
         for output in [diagnostics.render(false), diagnostics.to_string(), diagnostics.to_json().to_string()] {
             assert!(!output.contains("sesame"), "{kind}\n{output}");
