@@ -1,7 +1,7 @@
 //! `make bench`: latency and footprint benchmarks. Each measurement is shown with a reference from the same run on the
 //! same machine, so that the ratio is meaningful on a busy machine.
 //!
-//! `cargo bench --bench daemon -- detect` runs one benchmark, and `-- detection` runs all those of `make bench-detect`.
+//! `cargo bench --bench daemon -- outage` runs one benchmark, and `-- detection` runs all those of `make bench-detect`.
 //! `-- runtime` prints the table of CPU and memory. `FAILOVERD_BENCH_BINARY` names another binary to measure.
 //! `FAILOVERD_BENCH_ROUNDS` sets the number of rounds. No measurement fails the run, because timing assertions do not
 //! belong in tests.
@@ -11,13 +11,10 @@
 #[path = "../tests/fleet/mod.rs"]
 mod fleet;
 
-mod act;
 mod campaign;
 mod databases;
 mod declared;
-mod detect;
 mod detection;
-mod executor;
 mod footprint;
 mod outage;
 mod regional;
@@ -34,19 +31,8 @@ use anyhow::Result;
 use crate::detection::{PARTS, SummaryRow};
 
 /// The benchmarks that run if none is named.
-const BENCHES: [&str; 11] = [
-    "detect",
-    "act",
-    "executor",
-    "regional",
-    "outage",
-    "switchover",
-    "databases",
-    "shared",
-    "declared",
-    "years",
-    "footprint",
-];
+const BENCHES: [&str; 8] =
+    ["regional", "outage", "switchover", "databases", "shared", "declared", "years", "footprint"];
 /// The name that selects all parts of `make bench-detect`.
 const DETECTION: &str = "detection";
 /// The name that selects the parts which measure the cost of running.
@@ -130,9 +116,6 @@ fn run_helper(part: &str, rest: &[String]) -> Option<ExitCode> {
 
 async fn run_bench(bench: &str) -> Result<()> {
     match bench {
-        "detect" => detect::bench(rounds(24)).await,
-        "act" => act::bench(rounds(24)).await,
-        "executor" => executor::bench(rounds(7)).await,
         "regional" => regional::bench(rounds(5)).await,
         "outage" => outage::bench(rounds(6)).await,
         "databases" => databases::bench().await,

@@ -14,7 +14,7 @@ use crate::support::reference::{DownReports, Reference, Timing};
 use crate::support::stats::{
     ResultsTable, Series, format_goal, format_ms, format_ratio, millis_between, random_duration,
 };
-use crate::support::target::{Kind, Target};
+use crate::support::target::Target;
 
 const INTERVAL: Duration = Duration::from_millis(200);
 const FAST: Duration = Duration::from_millis(20);
@@ -90,11 +90,11 @@ type Results = BTreeMap<String, Series>;
 
 async fn measure(outage: Outage, rounds: usize) -> Result<Results> {
     let ports = [port()?, port()?, port()?, port()?];
-    let mut target = Target::start(&ports.map(|port| (Kind::Http, port))).await?;
+    let mut target = Target::start(&ports).await?;
     let reports = DownReports::default();
     let label = |scenario: &str| if scenario == "eager" { WATCHER_FAST_LABEL } else { WATCHER_LABEL };
-    let _default_reference = Reference::start(&[("calm", Kind::Http, ports[2])], HAPROXY_DEFAULT, &reports).await?;
-    let _fast_reference = Reference::start(&[("eager", Kind::Http, ports[3])], HAPROXY_FAST, &reports).await?;
+    let _default_reference = Reference::start(&[("calm", ports[2])], HAPROXY_DEFAULT, &reports).await?;
+    let _fast_reference = Reference::start(&[("eager", ports[3])], HAPROXY_FAST, &reports).await?;
     let mut results = Results::new();
     for _ in 0..rounds {
         // An incident that keeps coming back stays open for longer each time, so each round has a new daemon.

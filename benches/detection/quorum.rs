@@ -7,7 +7,7 @@ use super::sentinel::Sentinels;
 use super::vantages::Vantages;
 use crate::fleet::port;
 use crate::support::stats::{ResultsTable, Series, format_goal, format_ms, millis_between, random_duration};
-use crate::support::target::{Kind, Target};
+use crate::support::target::Target;
 use std::time::Duration;
 
 /// Maximum ratio of the verdict's latency to that of the deciding vote.
@@ -77,7 +77,7 @@ pub async fn bench(rounds: usize) -> Result<Vec<SummaryRow>> {
 
 async fn measure_failoverd(rounds: usize) -> Result<QuorumLatency> {
     let port = port()?;
-    let mut target = Target::start(&[(Kind::Http, port)]).await?;
+    let mut target = Target::start(&[port]).await?;
     let vantages = Vantages::start(port).await?;
     let mut quorum = QuorumLatency::default();
     for _ in 0..rounds {

@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use crate::support::reference::DownReports;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use failoverd::api::client::Client;
 use futures::StreamExt;
 use kernel::model::Health;
@@ -34,7 +34,7 @@ pub struct Harness {
     pub daemon: RunningProcess,
     pub client: Client,
     metrics_port: u16,
-    dir: TempDir,
+    _dir: TempDir,
 }
 
 impl Harness {
@@ -51,14 +51,9 @@ impl Harness {
         std::fs::write(&config, format!("{common}\n{config_tail}"))?;
         let daemon = Failoverd::new(binary()).args(["run", "--config"]).arg(&config).start()?;
         let client = Client::new(&dir.path().join("failoverd.sock"))?;
-        let mut this = Self { daemon, client, metrics_port: metrics, dir };
+        let mut this = Self { daemon, client, metrics_port: metrics, _dir: dir };
         this.wait_until_healthy().await?;
         Ok(this)
-    }
-
-    /// Returns the daemon's state directory.
-    pub fn dir(&self) -> &Path {
-        self.dir.path()
     }
 
     /// Waits until every probe is up and no incident is open.
@@ -92,18 +87,6 @@ impl Harness {
     /// See [`successful_probes`].
     pub async fn successful_probes(&self) -> Result<u64> {
         successful_probes(&format!("127.0.0.1:{}", self.metrics_port)).await
-    }
-
-    /// Returns the number of journal writes so far and their total time in milliseconds.
-    pub async fn journal_writes(&self) -> Result<(f64, f64)> {
-        let url = format!("http://127.0.0.1:{}/metrics", self.metrics_port);
-        let text = crate::fleet::http_client().get(url).send().await?.error_for_status()?.text().await?;
-        let value = |name: &str| {
-            let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-            line.and_then(|value| value.trim().parse::<f64>().ok()).with_context(|| format!("no metric {name}"))
-        };
-        let seconds = value("failoverd_journal_append_seconds_sum")?;
-        Ok((value("failoverd_journal_append_seconds_count")?, seconds * 1000.0))
     }
 }
 

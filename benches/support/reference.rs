@@ -14,7 +14,6 @@ use tokio::task::JoinHandle;
 use crate::fleet::child::{Proc, command};
 use crate::fleet::{START_TIMEOUT, eventually, scratch_dir};
 use crate::support::stats::now_micros;
-use crate::support::target::Kind;
 
 /// The path of HAProxy on Debian.
 pub const HAPROXY: &str = "/usr/sbin/haproxy";
@@ -46,8 +45,8 @@ impl DownReports {
     }
 }
 
-/// A checked server's name, protocol and port.
-pub type Server = (&'static str, Kind, u16);
+/// A checked server's name and port.
+pub type Server = (&'static str, u16);
 
 /// The timing of the checks. Three consecutive failures mark a server down.
 #[derive(Clone, Copy, Debug)]
@@ -65,7 +64,7 @@ pub struct Timing {
 /// A running reference checker.
 pub enum Reference {
     /// HAProxy's health checks.
-    Haproxy { label: &'static str, _proxy: Proc, log: JoinHandle<()>, _dir: TempDir },
+    Haproxy { _proxy: Proc, log: JoinHandle<()>, _dir: TempDir },
     /// One loop for each server, which connects on an interval and counts failures.
     Loops(Vec<JoinHandle<()>>),
 }
@@ -76,16 +75,8 @@ impl Reference {
         if Path::new(HAPROXY).exists() {
             return Self::start_haproxy(servers, timing, reports).await;
         }
-        let check = |(name, _, port): &Server| tokio::spawn(plain_loop(name, *port, timing, reports.clone()));
+        let check = |(name, port): &Server| tokio::spawn(plain_loop(name, *port, timing, reports.clone()));
         Ok(Self::Loops(servers.iter().map(check).collect()))
-    }
-
-    /// Returns the checker's name for the tables.
-    pub fn name(&self) -> &'static str {
-        match self {
-            Self::Haproxy { label, .. } => label,
-            Self::Loops(_) => "plain loop",
-        }
     }
 
     /// Starts HAProxy and reads state changes from its log. The log is sent immediately, whereas the stats socket would
@@ -111,7 +102,7 @@ impl Reference {
                 }
             }
         });
-        Ok(Self::Haproxy { label: timing.label, _proxy: proxy, log, _dir: dir })
+        Ok(Self::Haproxy { _proxy: proxy, log, _dir: dir })
     }
 }
 
@@ -133,11 +124,9 @@ fn configuration(servers: &[Server], timing: Timing, log: u16, dir: &Path) -> Re
          frontend idle\n  bind unix@{}/idle\n",
         dir.display()
     );
-    for (name, kind, port) in servers {
+    for (name, port) in servers {
         writeln!(text, "backend {name}")?;
-        if *kind == Kind::Http {
-            writeln!(text, "  mode http\n  option httpchk GET /health")?;
-        }
+        writeln!(text, "  mode http\n  option httpchk GET /health")?;
         writeln!(text, "  server {name} 127.0.0.1:{port} check")?;
     }
     Ok(text)
