@@ -438,8 +438,7 @@ impl<E: From<SchedulerEvent> + Send + 'static> Scheduler<E> {
         let demand = if is_routine { Demand::Routine } else { Demand::Fresh };
         // Attempts that are due together report the same start. The lag of a standby counts only if it was not measured
         // after the last success of its primary.
-        let common_start =
-            if probe.shares_reads() && reason == StartReason::Scheduled { slot.last_due() } else { None };
+        let common_start = if probe.shares_reads() && reason == StartReason::Scheduled { slot.last_due } else { None };
         let time_limit = self.time_limits.get(slot.spec.index).copied().unwrap_or(TimeLimit::Total);
         slot.record_start(now);
         self.stats.started += 1;

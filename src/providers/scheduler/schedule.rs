@@ -17,7 +17,10 @@ use kernel::model::ProbeName;
 pub(super) const SLICE: Duration = Duration::from_millis(10);
 
 /// Starts per second from which phases are aligned to a coarser grid.
-const GRID_THRESHOLD: f64 = 1_000.0;
+const GRID_THRESHOLD: f64 = 200.0;
+/// The number of probes that get the whole fast pace. More of them share as many starts, down to their normal pace:
+/// attempts at a silent region hold their sockets, and would use up the ports and stall this thread.
+const MAX_FAST_PROBES: u32 = 2_500;
 /// Maximum number of starts per grid point, since they may all hit one server.
 const MAX_STARTS_PER_POINT: f64 = 320.0;
 
@@ -38,6 +41,8 @@ pub(super) struct Slot {
     pub in_flight: usize,
     /// The time of the last recheck that was honoured.
     pub last_recheck: Option<Instant>,
+    /// The point of its schedule that was last taken.
+    pub last_due: Option<Instant>,
     due: Instant,
     last_start: Option<Instant>,
     pace: Pace,
@@ -49,17 +54,14 @@ impl Slot {
         self.pace == Pace::Normal
     }
 
-    fn step(&self) -> Duration {
-        let step = match self.pace {
-            Pace::Normal => self.spec.interval,
-            Pace::Fast => self.spec.fast_interval,
-        };
-        step.clamp(MIN_INTERVAL, MAX_INTERVAL)
-    }
-
-    /// Returns the point of its schedule before the next start.
-    pub(super) fn last_due(&self) -> Option<Instant> {
-        self.due.checked_sub(self.step())
+    /// Returns the time between two starts while so many probes have the fast pace.
+    fn step_among(&self, fast_probes: u32) -> Duration {
+        let [normal, fast] =
+            [self.spec.interval, self.spec.fast_interval].map(|step| step.clamp(MIN_INTERVAL, MAX_INTERVAL));
+        match self.pace {
+            Pace::Normal => normal,
+            Pace::Fast => (fast * fast_probes / MAX_FAST_PROBES).min(normal).max(fast),
+        }
     }
 
     /// Records that an attempt starts now.
@@ -82,6 +84,8 @@ pub(super) struct Schedule {
     grid: Option<Duration>,
     normal: Heap,
     fast: Heap,
+    /// The number of probes with the fast pace.
+    fast_probes: u32,
 }
 
 /// Keyed by nanoseconds since `base`, which compare faster than instants. Entries that do not match their slot's `due`
@@ -102,6 +106,7 @@ impl Schedule {
             grid: None,
             normal: BinaryHeap::new(),
             fast: BinaryHeap::new(),
+            fast_probes: 0,
         }
     }
 
@@ -126,6 +131,7 @@ impl Schedule {
         self.ids.clear();
         self.normal.clear();
         self.fast.clear();
+        self.fast_probes = 0;
         self.grid = choose_grid(&probes);
         self.slots.reserve_exact(probes.len());
         self.ids.reserve(probes.len());
@@ -144,12 +150,14 @@ impl Schedule {
                     spec,
                     in_flight: 0,
                     last_recheck: None,
+                    last_due: None,
                     last_start: None,
                     pace: Pace::Normal,
                 },
             };
             let id = SlotId(self.slots.len());
             self.enqueue(slot.pace, slot.due, id);
+            self.fast_probes += u32::from(slot.pace == Pace::Fast);
             self.ids.insert(slot.spec.name.clone(), id);
             self.slots.push(slot);
         }
@@ -157,22 +165,23 @@ impl Schedule {
 
     /// Changes the pace and reschedules the next start.
     pub(super) fn set_pace(&mut self, name: &ProbeName, pace: Pace, now: Instant) {
-        let Some(id) = self.slot_id(name) else { return };
-        let Some(slot) = self.slots.get(id.0).filter(|slot| slot.pace != pace) else { return };
+        let Some(id) = self.slot_id(name).filter(|id| self.slots[id.0].pace != pace) else { return };
+        self.slots[id.0].pace = pace;
+        let slot = &self.slots[id.0];
         let due = match pace {
-            Pace::Normal => self.next_regular_start(&slot.spec, now),
+            Pace::Normal => {
+                self.fast_probes -= 1;
+                self.next_regular_start(&slot.spec, now)
+            }
             Pace::Fast => {
-                let fast = slot.spec.fast_interval.clamp(MIN_INTERVAL, MAX_INTERVAL);
-                let soonest = slot.last_start.map_or(now, |last| (last + fast).max(now));
+                self.fast_probes += 1;
+                let soonest = slot.last_start.map_or(now, |last| (last + slot.step_among(self.fast_probes)).max(now));
                 // Switching to the fast pace never postpones a start.
                 soonest.min(slot.due)
             }
         };
-        if let Some(slot) = self.get_mut(id) {
-            slot.pace = pace;
-            slot.due = due;
-            self.enqueue(pace, due, id);
-        }
+        self.slots[id.0].due = due;
+        self.enqueue(pace, due, id);
     }
 
     /// Returns the time of the next wake-up: the end of the slice for a normal start, the exact time for a fast one.
@@ -194,8 +203,10 @@ impl Schedule {
             return None;
         }
         let Reverse((_, id)) = heap.pop()?;
-        let slot = self.get_mut(id)?;
-        slot.due = next_after(slot.due, slot.step(), now);
+        let slot = self.slots.get_mut(id.0)?;
+        let step = slot.step_among(self.fast_probes);
+        slot.due = next_after(slot.due, step, now);
+        slot.last_due = slot.due.checked_sub(step);
         let (pace, due) = (slot.pace, slot.due);
         self.enqueue(pace, due, id);
         Some(id)
@@ -337,6 +348,27 @@ mod tests {
     }
 
     #[test]
+    fn thousands_of_failing_probes_share_the_fast_pace() {
+        for (probes, starts_a_second) in [(2_000, 4_000), (5_000, 5_000), (20_000, 10_000)] {
+            let base = Instant::now();
+            let mut schedule = Schedule::new(base);
+            let specs = || (0..probes).map(|index| spec(&format!("p{index}"), 2000, 500));
+            schedule.replace(specs().collect(), base);
+            for pace in [Pace::Fast, Pace::Normal, Pace::Fast] {
+                specs().for_each(|spec| schedule.set_pace(&spec.name, pace, base));
+            }
+            let mut starts = 0;
+            for at in (0..4000).step_by(100) {
+                if at == 2000 {
+                    schedule.replace(specs().collect(), base + ms(at));
+                }
+                starts += std::iter::from_fn(|| schedule.pop_due(base + ms(at))).count();
+            }
+            assert_eq!(starts, 4 * starts_a_second, "{probes} probes");
+        }
+    }
+
+    #[test]
     fn reload_keeps_next_start_of_unchanged_probes() {
         let base = Instant::now();
         let mut schedule = Schedule::new(base);
@@ -369,7 +401,7 @@ mod tests {
         let base = Instant::now();
         let mut schedule = Schedule::new(base);
         assert_eq!(schedule.next_wake(), None);
-        schedule.replace((0..900).map(|index| spec(&format!("p{index}"), 1000, 200)).collect(), base);
+        schedule.replace((0..190).map(|index| spec(&format!("p{index}"), 1000, 200)).collect(), base);
         let (mut now, mut wakes, mut starts) = (base, 0, 0);
         while let Some(wake) = schedule.next_wake().filter(|wake| *wake <= base + ms(1000)) {
             assert!(wake >= now && (wake - base).as_nanos().is_multiple_of(SLICE.as_nanos()));
@@ -379,7 +411,7 @@ mod tests {
                 starts += 1;
             }
         }
-        assert!((895..=905).contains(&starts), "{starts}");
+        assert!((185..=195).contains(&starts), "{starts}");
         assert!(wakes <= 101, "{wakes}");
     }
 

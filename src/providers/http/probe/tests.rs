@@ -124,6 +124,22 @@ async fn late_response_is_slow() {
 }
 
 #[tokio::test]
+async fn unanswered_request_ends_with_a_reset() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let probe = probe(json!({ "http": { "url": format!("http://{}/", listener.local_addr().unwrap()) } }));
+    let request = async {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        read_request(&mut stream).await.unwrap();
+        stream
+    };
+    let mut stream = tokio::select! {
+        stream = request => stream,
+        observation = run_attempt(&*probe, LONG_TIMEOUT) => panic!("{observation:?}"),
+    };
+    assert_eq!(stream.read_u8().await.unwrap_err().kind(), std::io::ErrorKind::ConnectionReset);
+}
+
+#[tokio::test]
 async fn timeout_covers_headers_and_body() {
     // A silent server, a body sent byte by byte, and endless headers.
     let silent = Server::start(|_, mut stream| async move {

@@ -53,6 +53,21 @@ pub(crate) struct Connection {
     pub(super) lacks_certificate: bool,
 }
 
+/// Has the connection reset if its request is given up. After an orderly close, the port would wait a minute or more for
+/// the silent server, and thousands of such ports make every new connection slow.
+struct PendingRequest<'a> {
+    connection: &'a mut Connection,
+    has_ended: bool,
+}
+
+impl Drop for PendingRequest<'_> {
+    fn drop(&mut self) {
+        if !self.has_ended {
+            let _best_effort = self.connection.socket().set_zero_linger();
+        }
+    }
+}
+
 impl Connection {
     pub(crate) fn new(socket: TcpStream) -> Self {
         Self { stream: Either::Left(socket), served: 0, lacks_certificate: false }
@@ -92,7 +107,11 @@ impl Connection {
     /// # Errors
     /// Returns a target error if the connection is closed or the response is malformed.
     pub(crate) async fn send(&mut self, request: &EncodedRequest) -> Result<Response, ProbeError> {
-        match self.exchange(request).await {
+        let mut pending = PendingRequest { connection: self, has_ended: false };
+        let result = pending.connection.exchange(request).await;
+        pending.has_ended = true;
+        drop(pending);
+        match result {
             Err(error) if self.lacks_certificate && self.served == 0 => Err(blame_missing_certificate(error)),
             result => result.inspect(|_| {
                 self.served += 1;

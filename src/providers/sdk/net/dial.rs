@@ -14,6 +14,7 @@ use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with, sockopt};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
 use tokio_util::either::Either;
 
 use super::CONNECT_TIMEOUT;
@@ -28,6 +29,10 @@ const CONNECTION_ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 /// Time within which all addresses after the first are tried. With many addresses it shortens the delay between them,
 /// so that silent ones do not use up the caller's timeout.
 const ALL_ATTEMPTS_WITHIN: Duration = Duration::from_millis(500);
+
+/// Limits the second attempts at an address. When hundreds of connections hang at once, no lost SYN is the cause, and
+/// twice the sockets would only slow the process down.
+static REPEATS: Semaphore = Semaphore::const_new(256);
 
 /// Connects to the first of `addresses` that accepts.
 ///
@@ -51,7 +56,8 @@ pub(crate) async fn race_with_nagle(addresses: &[SocketAddr]) -> Result<TcpStrea
     };
     let mut running: FuturesUnordered<_> = errors.is_empty().then_some(Either::Left(attempt)).into_iter().collect();
     let delay = CONNECTION_ATTEMPT_DELAY.min(ALL_ATTEMPTS_WITHIN / u32::try_from(others.len()).unwrap_or(1).max(1));
-    let mut candidates = others.iter().chain([first]).copied().enumerate();
+    let repeat = REPEATS.try_acquire();
+    let mut candidates = others.iter().chain(repeat.is_ok().then_some(first)).copied().enumerate();
     loop {
         // Do not hedge an address that has already refused the connection.
         let next = candidates.next().filter(|(index, _)| *index < others.len() || !running.is_empty());

@@ -72,6 +72,8 @@ async fn check_connected(target: &Target<'_>, port: u16, stream: TcpStream, dead
     let serving_finding =
         |problem: Option<String>| Finding::from_problem(target.host, Aspect::Serves, problem).with("port", port);
     if !(target.tls)(port) {
+        // Thousands of services may have one target. A reset leaves its probes no ports in TIME_WAIT to search through.
+        let _best_effort = stream.set_zero_linger();
         return vec![serving_finding(None)];
     }
     let config = match TRUST_STORE.config(VerifyMode::Full, target.ca_file) {
