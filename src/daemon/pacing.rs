@@ -18,6 +18,8 @@ const MIN_PUBLISH_INTERVAL: Duration = Duration::from_millis(50);
 /// Publishing the status takes at most one part in this many of the loop's time. With a thousand services running
 /// plans, no reader needs it more than once a second.
 const PUBLISH_COST_FACTOR: u32 = 25;
+/// The same for the refresh, which bounds the age of a status that is slow to build.
+const REFRESH_COST_FACTOR: u32 = 8;
 
 /// The measured cost of the last evaluation and the last publication.
 #[derive(Debug)]
@@ -75,9 +77,10 @@ impl Pacing {
     }
 
     /// Returns true if the status should be republished for values that change without a decision (latencies, lags).
-    /// That happens every second per thousand probes, and at least every five seconds.
+    /// The interval is a second for every 400 probes, up to five, and leaves most of the loop's time to decisions.
     pub(crate) fn is_refresh_due(&self, probe_count: usize, now: Instant) -> bool {
-        now - self.last_published >= Duration::from_secs((probe_count as u64 / 1_000).clamp(1, 5))
+        let interval = Duration::from_secs((probe_count as u64 / 400).clamp(1, 5));
+        now - self.last_published >= interval.max(self.view_build_time * REFRESH_COST_FACTOR)
     }
 }
 
@@ -147,10 +150,19 @@ mod tests {
     }
 
     #[test]
+    fn slow_view_is_refreshed_less_often() {
+        let start = Instant::now();
+        let (mut pacing, end) = (Pacing::new(start), start + ms(1_000));
+        pacing.record_publication(start, end);
+        assert!(!pacing.is_refresh_due(40_000, end + ms(7_999)));
+        assert!(pacing.is_refresh_due(40_000, end + ms(8_000)));
+    }
+
+    #[test]
     fn refresh_slows_down_with_the_number_of_probes() {
         let start = Instant::now();
         let pacing = Pacing::new(start);
-        for (probes, interval) in [(0, 1_000), (3_000, 3_000), (10_000, 5_000)] {
+        for (probes, interval) in [(0, 1_000), (1_200, 3_000), (10_000, 5_000)] {
             assert!(!pacing.is_refresh_due(probes, start + ms(interval - 1)));
             assert!(pacing.is_refresh_due(probes, start + ms(interval)));
         }

@@ -23,8 +23,9 @@ use providers::sdk::prober::marks::{Marker, MarkingProbe};
 use providers::sdk::prober::{ProbeClients, ProbeContext};
 use providers::sdk::traits::AnyProbe;
 
-/// Capacity of the queue of probe reports, which takes memory only while it is used.
-const REPORT_QUEUE_CAPACITY: usize = 32 * 1024;
+/// Capacity of the queue of probe reports, which takes memory only while it is used. It must hold all that arrive
+/// during the longest evaluation, or the next one would find their votes expired.
+const REPORT_QUEUE_CAPACITY: usize = 256 * 1024;
 
 /// The probes of the active configuration.
 pub(crate) struct ProbeSet {

@@ -169,7 +169,10 @@ pub(super) fn is_dormant(status: Option<&StatusView>, scenario: &ScenarioSetting
 /// True if the scenario has an open incident, or a primary database that it watches is down.
 pub(super) fn is_in_outage(status: &StatusView, scenario: &ScenarioSettings) -> bool {
     let is_down = |name: &ProbeName| status.probe(name).is_some_and(|probe| probe.health == Health::Down);
-    status.scenario(&scenario.name).is_some_and(|view| view.incident.is_some())
+    // The status leaves a dormant direction out, and the search for one would visit every scenario.
+    let placed = scenario.regions.as_ref().zip(status.placement(&scenario.service));
+    let is_dormant = placed.is_some_and(|(pair, placement)| pair.from != placement.active);
+    (!is_dormant && status.scenario(&scenario.name).is_some_and(|view| view.incident.is_some()))
         || scenario.replication.iter().filter_map(|pair| pair.primary.as_ref()).any(is_down)
 }
 

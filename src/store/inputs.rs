@@ -67,6 +67,15 @@ impl InputsWriter {
     /// # Errors
     /// Returns [`InputsError`] on failure. Nothing is recorded until a segment is started successfully.
     pub fn start_segment(&mut self, checkpoint: &[u8]) -> Result<(), InputsError> {
+        self.start_segment_with(|out| out.write_all(checkpoint))
+    }
+
+    /// Like [`Self::start_segment`], for a checkpoint that is too large to hold in memory. `checkpoint` is called twice,
+    /// and must write the same bytes.
+    pub(crate) fn start_segment_with(
+        &mut self,
+        checkpoint: impl Fn(&mut dyn Write) -> io::Result<()>,
+    ) -> Result<(), InputsError> {
         self.segment = None;
         let path = self.dir.join(format!("{:08}.segment", self.next_number));
         let to_error = |error: io::Error| InputsError::new(&path, error);
@@ -74,7 +83,7 @@ impl InputsWriter {
         file.write_all(HEADER).map_err(to_error)?;
         self.next_number += 1;
         self.segment = Some((file, [0; 32], path));
-        self.write(checkpoint)?;
+        self.append(checkpoint)?;
         self.prune().map_err(|error| InputsError::new(&self.dir, error))
     }
 
@@ -83,15 +92,13 @@ impl InputsWriter {
     /// # Errors
     /// Returns [`InputsError`] if the write fails, which ends the segment.
     pub fn write(&mut self, payload: &[u8]) -> Result<(), InputsError> {
-        let Some((mut file, previous_checksum, path)) = self.segment.take() else { return Ok(()) };
-        let checksum = compute_checksum(&previous_checksum, payload);
-        let length = u32::try_from(payload.len()).unwrap_or(u32::MAX);
-        let mut block = Vec::with_capacity(payload.len() + 40);
-        block.extend_from_slice(&length.to_le_bytes());
-        block.extend_from_slice(&(!length).to_le_bytes());
-        block.extend_from_slice(&checksum);
-        block.extend_from_slice(payload);
-        file.write_all(&block).map_err(|error| InputsError::new(&path, error))?;
+        self.append(|out| out.write_all(payload))
+    }
+
+    fn append(&mut self, payload: impl Fn(&mut dyn Write) -> io::Result<()>) -> Result<(), InputsError> {
+        let Some((file, previous_checksum, path)) = self.segment.take() else { return Ok(()) };
+        let checksum =
+            write_block(&file, &previous_checksum, payload).map_err(|error| InputsError::new(&path, error))?;
         self.segment = Some((file, checksum, path));
         Ok(())
     }
@@ -263,11 +270,45 @@ fn split_block(bytes: &[u8]) -> Split<'_> {
     }
 }
 
+/// Returns the checksum of the block.
+fn write_block(
+    file: &File,
+    previous_checksum: &[u8; 32],
+    payload: impl Fn(&mut dyn Write) -> io::Result<()>,
+) -> io::Result<[u8; 32]> {
+    let mut measure = Measure { hasher: Sha256::new_with_prefix(previous_checksum), length: 0 };
+    payload(&mut measure)?;
+    let length = u32::try_from(measure.length).map_err(|_| io::ErrorKind::FileTooLarge)?;
+    let checksum: [u8; 32] = measure.hasher.finalize().into();
+    let mut out = io::BufWriter::new(file);
+    out.write_all(&length.to_le_bytes())?;
+    out.write_all(&(!length).to_le_bytes())?;
+    out.write_all(&checksum)?;
+    payload(&mut out)?;
+    out.flush()?;
+    Ok(checksum)
+}
+
+/// Hashes and counts what is written to it.
+struct Measure {
+    hasher: Sha256,
+    length: usize,
+}
+
+impl Write for Measure {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.hasher.update(bytes);
+        self.length += bytes.len();
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
 fn compute_checksum(previous_checksum: &[u8; 32], payload: &[u8]) -> [u8; 32] {
-    let mut hasher = Sha256::new();
-    hasher.update(previous_checksum);
-    hasher.update(payload);
-    hasher.finalize().into()
+    Sha256::new_with_prefix(previous_checksum).chain_update(payload).finalize().into()
 }
 
 #[cfg(test)]

@@ -202,7 +202,7 @@ fn write_loop(
     while let Ok(job) = jobs.recv() {
         match job {
             Job::StartSegment(checkpoint) => {
-                writer.start_segment(&serde_json::to_vec(&checkpoint).unwrap_or_default())?
+                writer.start_segment_with(|out| Ok(serde_json::to_writer(out, &checkpoint)?))?
             }
             Job::Block { bytes, has_incident } => {
                 writer.write(&bytes)?;

@@ -155,6 +155,10 @@ impl<'a> Names<'a> {
         let is_astray = has_fallen_silent(probe) && *region != direction.pair.from && probe.facts_at > self.moved_at();
         let Some(read_at) = probe.facts_at.filter(|_| is_astray) else { return false };
         let service = direction.service();
+        // The search below visits the runs of all services, and this is the usual case while they fail over together.
+        if inputs.ledger.active_run_of(service).is_some_and(|run| run.has_routed()) {
+            return false;
+        }
         let recent =
             inputs.ledger.runs.newest(None).take_while(|run| now.mono_of(run.started) + MAX_CACHE_AGE >= read_at);
         let mut own =
