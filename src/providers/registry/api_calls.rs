@@ -50,8 +50,10 @@ pub fn calls_of_step(spec: &ActionSpec) -> Option<(clients::LimitedApi, u32)> {
     let calls = match (spec.effect, service) {
         // The tag with the epoch, and the change.
         (EffectKind::Promote, "rds") | (EffectKind::Scale, "autoscaling") => 2,
+        // It also reads the tags twice.
+        (EffectKind::Scale, "ecs") => 4,
         // Each phase also reads for itself.
-        (EffectKind::Promote, "elasticache") | (EffectKind::Scale, "ecs") => 5,
+        (EffectKind::Promote, "elasticache") => 5,
         _ => return None,
     };
     Some((clients::LimitedApi::aws(service, spec.region.as_ref()?.as_str()), calls))

@@ -4,6 +4,8 @@
 mod deployment;
 #[cfg(feature = "ecs")]
 mod limits;
+#[cfg(feature = "ecs")]
+mod listing;
 mod part;
 mod settings;
 #[cfg(feature = "ecs")]

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::EcsUpdateService;
 use super::deployment::{Rollout, StartedDeployment, placement_failure, primary_deployment, rollout_status};
+use super::listing::find_service;
 use crate::aws;
 use crate::aws::consistency::STALE_READ;
 use crate::aws::serving::{healthy_targets, required_count, verify_targets};
@@ -36,14 +37,7 @@ impl UpdateService {
 
     pub(super) async fn fetch_service(&self, deadline: Instant) -> Result<Service, Failure> {
         let EcsUpdateService { region, cluster, service, .. } = &self.params;
-        let client = self.clients.paced("ecs", region, deadline).await?;
-        let request = client.api(aws_sdk_ecs::Client::new).describe_services().cluster(cluster).services(service);
-        let response = aws::read("ecs DescribeServices", deadline, request.send()).await?;
-        let failure_reason = response.failures().first().and_then(|failure| failure.reason().map(str::to_owned));
-        let Some(ecs_service) = response.services.unwrap_or_default().into_iter().next() else {
-            let reason = failure_reason.unwrap_or_else(|| "an empty list".to_owned());
-            return Err(Failure::refused(format!("there is no ECS service {service} in {cluster}: {reason}")));
-        };
+        let ecs_service = find_service(&self.clients, region, cluster, service, deadline).await?;
         match ecs_service.status() {
             Some("ACTIVE") => Ok(ecs_service),
             other => Err(Failure::refused(format!("the ECS service {service} is {}", other.unwrap_or("unknown")))),

@@ -117,6 +117,32 @@ async fn describe_ecs_service(moto: &Moto) -> Result<Value> {
 }
 
 #[tokio::test]
+async fn ecs_services_of_a_cluster_are_described_together() -> Result<()> {
+    let moto = Moto::start().await?;
+    create_ecs_service(&moto).await?;
+    for count in 1..12 {
+        let create = json!({ "cluster": "shop", "serviceName": format!("s{count}"), "taskDefinition": "api", "desiredCount": count });
+        call_ecs(&moto, "CreateService", create).await?;
+    }
+    let clients = aws_clients(moto.port());
+    let observe = async |count: i32| {
+        let service = format!("s{count}");
+        let params =
+            json!({ "region": WEST, "cluster": "shop", "service": service, "desired_count": 20, "keep_limits": true });
+        ActionUnderTest::new("ecs.update_service", params, &clients).observe().await
+    };
+    // It loads the credentials, so that the others ask at the same time.
+    expect_not_done(observe(1).await)?;
+    let mut observed = futures::future::join_all((0..12).map(&observe)).await;
+    ensure!(expect_impossible(observed.remove(0))?.contains("no ECS service s0 in shop: MISSING"));
+    for (observed, count) in observed.into_iter().zip(1..) {
+        assert_eq!(expect_not_done(observed)?["desired"], count);
+    }
+    assert_eq!(moto.calls_of("DescribeServices").await?.len(), 3);
+    Ok(())
+}
+
+#[tokio::test]
 async fn ecs_service_reaches_desired_count() -> Result<()> {
     let moto = Moto::start().await?;
     create_ecs_service(&moto).await?;
