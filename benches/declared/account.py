@@ -21,9 +21,20 @@ EAST, WEST = "us-east-2", "us-west-2"
 ADDRESSES = {EAST: "127.0.0.2", WEST: "127.0.0.3"}
 ID = "123456789012"
 LATENCY = 0.1
-PROMOTION_SECONDS = 5
 REBOOT_SECONDS = 12
 Form = dict[str, str]
+
+
+@dataclass(frozen=True)
+class Delays:
+    """The seconds that AWS takes for a promotion, and until a changed record has reached its name servers."""
+
+    promotion: float
+    propagation: float
+
+
+QUICK = Delays(promotion=5, propagation=0)
+AS_ESTIMATED = Delays(promotion=300, propagation=60)
 
 
 class ApiError(Exception):
@@ -112,9 +123,10 @@ class Group:
 class Account(ThreadingHTTPServer):
     request_queue_size = 512
 
-    def __init__(self, services: int, other_records: int, allows_lists: bool) -> None:
+    def __init__(self, services: int, other_records: int, allows_lists: bool, delays: Delays) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
-        self.allows_lists = allows_lists
+        self.allows_lists, self.delays = allows_lists, delays
+        self.in_sync_at: dict[str, float] = {}
         self.lost: str | None = None
         self.calls: Counter[str] = Counter()
         self.lock = threading.Lock()
@@ -163,7 +175,9 @@ class Account(ThreadingHTTPServer):
         for record in re.findall("(?:CREATE|UPSERT)</Action><ResourceRecordSet>(.*?)</ResourceRecordSet>", body):
             self.put_record(record)
         change = query.get("change") or uuid.uuid4().hex
-        info = xml(ChangeInfo=xml(Id=change, Status="INSYNC", SubmittedAt="2026-01-01T00:00:00Z"))
+        in_sync_at = self.in_sync_at.setdefault(change, time.time() + self.delays.propagation)
+        status = "INSYNC" if time.time() >= in_sync_at else "PENDING"
+        info = xml(ChangeInfo=xml(Id=change, Status=status, SubmittedAt="2026-01-01T00:00:00Z"))
         return xml(ChangeResourceRecordSetsResponse=info) if body else xml(GetChangeResponse=info)
 
     def rds(self, region: str, action: str, form: Form) -> str:
@@ -201,7 +215,7 @@ class Account(ThreadingHTTPServer):
             if instance.source is None:
                 raise ApiError("InvalidDBInstanceState")
             self.instances[instance.source].replica = None
-            instance.source, instance.busy_until = None, time.time() + PROMOTION_SECONDS
+            instance.source, instance.busy_until = None, time.time() + self.delays.promotion
         elif action == "RebootDBInstance":
             instance.busy_until = time.time() + REBOOT_SECONDS
         elif "NewDBInstanceIdentifier" in form:

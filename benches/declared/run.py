@@ -12,7 +12,7 @@ from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
-from account import Account
+from account import AS_ESTIMATED, QUICK, Account
 from rig import Rig
 
 # A page about a return waits this long for further services.
@@ -43,7 +43,7 @@ def measure(args: argparse.Namespace, rig: Rig, result: dict[str, object]) -> No
     rig.account.calls.clear()
     before = rig.cpu_seconds()
     rig.set_lost(True)
-    result["back_seconds"] = wait_for_all(args, "back", rig.account.moved)
+    result["back_seconds"] = wait_for_all(args, "back", rig.account.moved) + rig.account.delays.propagation
     result["outage_cpu_seconds"] = round(rig.cpu_seconds() - before, 1)
     result["outage_calls"] = dict(rig.account.calls)
 
@@ -64,6 +64,7 @@ def main() -> None:
     parser.add_argument("--other-records", type=int, default=0, help="records between those of the services")
     parser.add_argument("--no-lists", action="store_true", help="a policy that names each RDS instance")
     parser.add_argument("--quick", action="store_true", help="2 s of startup grace and of confirmation")
+    parser.add_argument("--as-estimated", action="store_true", help="AWS takes as long as `check` assumes")
     parser.add_argument("--idle", type=int, default=60, help="seconds before the loss")
     parser.add_argument("--timeout", type=int, default=900, help="seconds for each phase")
     parser.add_argument("--keep", type=Path, help="an empty folder for the state and the logs")
@@ -71,7 +72,8 @@ def main() -> None:
     os.umask(0o077)
     most_files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
-    account = Account(args.services, args.other_records, allows_lists=not args.no_lists)
+    delays = AS_ESTIMATED if args.as_estimated else QUICK
+    account = Account(args.services, args.other_records, allows_lists=not args.no_lists, delays=delays)
     with (
         tempfile.TemporaryDirectory() as folder,
         closing(Rig(args.binary.resolve(), Path(args.keep or folder).resolve(), account)) as rig,

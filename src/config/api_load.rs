@@ -90,8 +90,8 @@ pub(crate) fn region_outlooks(loaded: &Loaded, budgets: &[Option<RecoveryBudget>
                     *calls.entry((spec.role.as_ref().map(|role| role.account()), api)).or_default() += count;
                 }
             }
-            let waits = calls.iter().map(|((_, api), count)| count / api.rate(&loaded.file.limits));
-            delay += Duration::from_secs(waits.max().unwrap_or_default().into());
+            let waits = calls.iter().map(|((_, api), count)| api.time_for(*count, &loaded.file.limits).as_secs());
+            delay += Duration::from_secs(waits.max().unwrap_or_default());
             wave.back = wave.back.get().saturating_add(delay).into();
             outlook.back = outlook.back.max(wave.back);
             if tightest.is_some_and(|service| wave.services.contains(service)) {
@@ -138,6 +138,6 @@ mod tests {
     #[test]
     fn time_for_a_region_includes_the_wait_for_the_limit() {
         let back = |loaded: Loaded| region_outlooks(&loaded, &recovery_budgets(&loaded.settings))[0].back.get();
-        assert_eq!(back(fleet("rds = 1")) - back(fleet("rds = 100")), Duration::from_secs(40));
+        assert_eq!(back(fleet("rds = 1")) - back(fleet("rds = 100")), Duration::from_secs(49));
     }
 }

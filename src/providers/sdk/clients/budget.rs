@@ -68,6 +68,11 @@ impl LimitedApi {
         };
         rate.max(1)
     }
+
+    /// Returns the time in which runs make so many calls, beside the reads that they share with the probes.
+    pub fn time_for(&self, calls: u32, limits: &Limits) -> Duration {
+        call_period(self.rate(limits)) * calls * PROBE_SHARE / (PROBE_SHARE - 1)
+    }
 }
 
 /// The calls that this process may make to one API in one account.
@@ -84,9 +89,7 @@ impl Budget {
     /// Only the leader has runs, so those get the whole rate. For all other calls, each of the `members` gets a part.
     pub(super) fn new(api: &LimitedApi, limits: &Limits, members: u32) -> Self {
         let rate = api.rate(limits);
-        // Stay slightly under the limit: requests can arrive closer together than they were sent, and a throttled one
-        // wastes a slot.
-        let period = (Duration::from_millis(1040) / rate).max(Duration::from_micros(1));
+        let period = call_period(rate);
         let probe_period = period * PROBE_SHARE * members.max(1);
         Self {
             service: api.service.clone(),
@@ -144,6 +147,12 @@ impl Budget {
         let reason = format!("not called: the limit of {rate} calls a second for {service} left no room in time");
         Failure::retryable(reason).with_code(Some(OWN_LIMIT))
     }
+}
+
+/// Stays slightly under the limit: requests can arrive closer together than they were sent, and a throttled one wastes
+/// a slot.
+fn call_period(rate: u32) -> Duration {
+    (Duration::from_millis(1040) / rate).max(Duration::from_micros(1))
 }
 
 fn limiter(period: Duration, burst: u32) -> PriorityLimiter {
