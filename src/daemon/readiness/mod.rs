@@ -6,4 +6,5 @@ pub(super) mod monitor;
 mod receivers;
 mod renewals;
 mod results;
+mod situation;
 pub(super) mod standby_reminder;

@@ -380,7 +380,7 @@ impl ReadinessTask {
         let newest = self.latest_status();
         for (plan, result) in plans.into_iter().zip(results) {
             if !is_disturbed(config, &newest, &plan.name) {
-                self.monitor.results().insert(plan, result);
+                self.monitor.results().insert(plan, result, self.renewals.is_steady(config, &plan.name));
                 self.unreported.insert(plan.name.clone());
             }
         }

@@ -6,45 +6,15 @@ use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use super::results::Results;
+use super::situation::{Situation, situation};
 use crate::readiness::ReadinessConfig;
 use kernel::model::{PlanName, Readiness, ScenarioName};
-use kernel::report::view::{ScenarioView, StandbyState, StatusView};
+use kernel::report::view::StatusView;
 
 /// The age at which a result is renewed. At the default interval, a round comes first.
 const RENEW_AFTER: Duration = Duration::from_secs(340);
 /// The interval at which the API of a lost pilot light is asked.
 const PILOT_LIGHT_INTERVAL: Duration = Duration::from_secs(10);
-
-/// The state of a scenario, as far as a check depends on it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Situation {
-    /// A run is changing the targets.
-    Moving,
-    Outage,
-    NoStandby,
-    /// It has a target, and its service has this many standbys that are ready.
-    Steady {
-        standbys: usize,
-    },
-}
-
-fn situation(status: &StatusView, scenario: &ScenarioView) -> Situation {
-    let blocks = |name: &str| scenario.guards.iter().any(|guard| guard.name == name && !guard.passes);
-    let placement = scenario.service.as_ref().and_then(|service| status.placement(service));
-    let count = |state| placement.iter().flat_map(|own| &own.standbys).filter(|own| own.state == state).count();
-    let standbys = count(StandbyState::Ready);
-    // One standby protects the service while another is rebuilt, which can take hours.
-    let is_beside_reprotect = standbys > 0 && count(StandbyState::Reprotecting) > 0;
-    if blocks("run_active") && !is_beside_reprotect {
-        Situation::Moving
-    } else if scenario.incident.is_some() {
-        Situation::Outage
-    } else if blocks("standby") || (placement.is_some() && standbys == 0) {
-        Situation::NoStandby
-    } else {
-        Situation::Steady { standbys }
-    }
-}
 
 /// True if a run is changing what the plan's check would read.
 pub(super) fn is_disturbed(config: &ReadinessConfig, status: &StatusView, plan: &PlanName) -> bool {
@@ -83,7 +53,7 @@ impl Renewals {
             match current {
                 Situation::Steady { .. } if has_changed => {
                     self.push_related(config, plan);
-                    // Until it is renewed, a failure from before the change keeps the service unprotected, and pages.
+                    // Until it is renewed, a failure from before the change keeps the service unprotected.
                     if has_failed {
                         self.move_to_front(plan);
                     }
@@ -106,6 +76,11 @@ impl Renewals {
         {
             self.push(&oldest.plan);
         }
+    }
+
+    /// True if a scenario of this plan was steady at the last update. If none was, the plan is renewed when one is.
+    pub(super) fn is_steady(&self, config: &ReadinessConfig, plan: &PlanName) -> bool {
+        config.scenarios_naming(plan).any(|own| self.situations.get(&own.name).is_some_and(|last| last.is_steady()))
     }
 
     /// Queues a failover plan, and the other plans of its direction and of the opposite one.

@@ -1,10 +1,12 @@
 //! The newest readiness result of each plan, and what the results mean for protection.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::situation::situation;
 use crate::readiness::{Packed, ReadinessConfig};
 use kernel::model::{Aspect, Finding, Plan, PlanName, PlanReadiness, Readiness, WallTime};
+use kernel::report::protection::{Reason, Unprotected};
 use kernel::report::readiness::{combine, has_unchecked_move};
 use kernel::report::view::{PlanReadinessView, ScenarioView, StandbyState, StatusView};
 use kernel::wording::names::PlanNames;
@@ -33,10 +35,12 @@ pub(super) struct CheckedPlan {
     deciding: Readiness,
     /// The time since which no check has found the plan ready, if one has found it not ready.
     failing_since: Option<WallTime>,
+    /// False if it was checked in an outage, without a standby, or while its service ran elsewhere.
+    was_steady: bool,
 }
 
 impl Results {
-    pub(super) fn insert(&mut self, plan: &Plan, readiness: PlanReadiness) {
+    pub(super) fn insert(&mut self, plan: &Plan, readiness: PlanReadiness, was_steady: bool) {
         let mut summary = PlanReadinessView::from(&readiness);
         if has_unchecked_move(plan, &readiness) || readiness.findings().any(|(_, finding)| is_unanswered(finding)) {
             summary.unchecked = self.summary(&plan.name).map_or(0, |last| last.unchecked).saturating_add(1);
@@ -50,7 +54,8 @@ impl Results {
         };
         let denial = if readiness.verdict == Readiness::Ready { None } else { denial(&readiness) };
         let readiness = Packed::new(&readiness);
-        self.plans.insert(plan.name.clone(), CheckedPlan { readiness, denial, summary, deciding, failing_since });
+        self.plans
+            .insert(plan.name.clone(), CheckedPlan { readiness, denial, summary, deciding, failing_since, was_steady });
     }
 
     /// Returns the failing plans that are due for another check. Most causes pass quickly, and until the next round their
@@ -73,11 +78,15 @@ impl Results {
 
     /// Adds the results to a status, with their effect on protection.
     pub(super) fn apply_to(&self, config: &ReadinessConfig, mut status: StatusView) -> StatusView {
-        let mut deciding = Vec::new();
+        let (mut deciding, mut rechecked) = (Vec::new(), BTreeSet::new());
         for scenario in &status.scenarios {
             let Some(plan) = &scenario.plan else { continue };
             if !self.is_pilot_light_away(config, &status, scenario) {
-                deciding.extend(self.deciding_result(config, &status, scenario, plan));
+                if self.is_outdated(config, &status, scenario, plan) {
+                    rechecked.extend(scenario.service.clone());
+                } else {
+                    deciding.extend(self.deciding_result(config, &status, scenario, plan));
+                }
                 continue;
             }
             let reason = self.summary(plan).filter(|last| last.unchecked > 0).map(|last| last.verdict.reason());
@@ -94,8 +103,34 @@ impl Results {
                 }
             }
         }
+        for protection in status.protection.iter_mut().filter(|own| rechecked.contains(&own.service)) {
+            if protection.reason().is_none_or(|reason| reason > Reason::PlanNotReady) {
+                let detail = "its failover is being checked again".to_owned();
+                protection.unprotected = Some(Unprotected { reason: Reason::WarmingUp, detail });
+            }
+        }
         let readiness = self.plans.values().map(|checked| checked.summary.clone()).collect();
         StatusView { readiness, ..status.with_readiness(deciding) }
+    }
+
+    /// True if the plan that would run has a failed or expired result from before its standby was ready. Among many runs,
+    /// the renewal waits for the API, and that result would page meanwhile.
+    fn is_outdated(
+        &self,
+        config: &ReadinessConfig,
+        status: &StatusView,
+        scenario: &ScenarioView,
+        plan: &PlanName,
+    ) -> bool {
+        let Some(last) = self.plans.get(plan).filter(|last| !last.was_steady && config.is_automatic()) else {
+            return false;
+        };
+        let placement = scenario.service.as_ref().and_then(|service| status.placement(service));
+        (matches!(last.deciding, Readiness::NotReady { .. })
+            || last.summary.unchecked > 0
+            || status.at.since(last.summary.at) > MAX_AGE)
+            && placement.is_some_and(|placement| placement.scenario == scenario.name)
+            && situation(status, scenario).is_steady()
     }
 
     /// True if the target is a pilot light whose API, its only sign of life, has not been seen to answer.
@@ -170,9 +205,10 @@ fn inconclusive(plan: &PlanName, at: WallTime, reason: &str) -> PlanReadinessVie
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
 
     use super::*;
+    use crate::config::{LoadOptions, load};
+    use crate::daemon::clock::Clock;
 
     #[test]
     fn failing_plan_is_due_soon_and_then_ever_later() {
@@ -192,7 +228,7 @@ mod tests {
                 last_good: None,
                 drift: Vec::new(),
             };
-            results.insert(&plan, checked);
+            results.insert(&plan, checked, true);
             (0..600).find(|wait| results.due_retries(WallTime((seconds + wait) * 1000)).next().is_some())
         };
         let failed = || Readiness::NotReady { reason: "it receives nothing".into() };
@@ -200,5 +236,34 @@ mod tests {
         assert_eq!(wait_after(300, Readiness::Unknown { reason: "no answer".into() }), Some(100));
         assert_eq!(wait_after(400, Readiness::Ready), None);
         assert_eq!(wait_after(700, failed()), Some(10));
+    }
+
+    #[test]
+    fn failure_from_before_the_standby_is_checked_again_and_not_blamed() {
+        let file = concat!(env!("CARGO_MANIFEST_DIR"), "/config/examples/shop.toml");
+        let (loaded, now) = (load(&LoadOptions::file_only(file)).unwrap(), Clock::new().now());
+        let config = ReadinessConfig::from_config(&loaded);
+        let mut status = kernel::Engine::from_ledger(loaded.settings, Default::default(), None, now).status(now);
+        status.scenarios[0].guards.clear();
+        status.placements[0].standbys[0].state = StandbyState::Ready;
+        status.protection[0].unprotected = None;
+        let plan = config.plan(status.scenarios[0].plan.as_ref().unwrap()).unwrap();
+        let finding = Finding::not_ready("shop", Aspect::Exists, "it is not a replica");
+        let mut failure = json!({
+            "plan": plan.name, "hash": plan.hash(), "at": now.wall, "took": "1s",
+            "steps": [], "general": [finding], "proof": [], "drift": [],
+        });
+        failure.as_object_mut().unwrap().append(json!(finding.verdict).as_object_mut().unwrap());
+        for (was_steady, age, reason) in [
+            (false, Duration::ZERO, Reason::WarmingUp),
+            (false, MAX_AGE * 2, Reason::WarmingUp),
+            (true, Duration::ZERO, Reason::PlanNotReady),
+            (true, MAX_AGE * 2, Reason::PlanUnknown),
+        ] {
+            let mut results = Results::default();
+            results.insert(plan, serde_json::from_value(failure.clone()).unwrap(), was_steady);
+            let status = results.apply_to(&config, StatusView { at: now.wall + age, ..status.clone() });
+            assert_eq!(status.protection[0].reason(), Some(reason));
+        }
     }
 }

@@ -22,7 +22,9 @@ fn twenty_services_share_their_reads_and_their_pages() -> Result<()> {
     for api in ["route53", "billed metrics"] {
         ensure!(figures["idle_calls_per_second"][api].as_f64().unwrap_or_default() <= 1.0, "{api}: {figures}");
     }
-    ensure!(figures["pages"].to_string().matches("two primaries").count() <= 1, "{figures}");
+    let pages = figures["pages"].to_string();
+    ensure!(pages.matches("has returned").count() == 1, "{pages}");
+    ensure!(!pages.contains("is unprotected") && !pages.contains("services are unprotected"), "{pages}");
     Ok(())
 }
 

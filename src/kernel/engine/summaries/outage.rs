@@ -20,6 +20,8 @@ use crate::wording::{Addition, Headline, RegionFact};
 /// Services that go down this soon after the first are delivered in one message with it.
 const SAME_MESSAGE: Duration = Duration::from_millis(1500);
 
+/// A message takes a thousand notices, and more would page again.
+const MAX_IN_MESSAGE: usize = 900;
 /// Those that follow within this time do not page the same receivers again.
 const SAME_PAGE: Duration = Duration::from_secs(60);
 
@@ -34,6 +36,8 @@ pub(super) struct Outages(BTreeMap<IncidentId, Outage>);
 struct Outage {
     /// The time of the last notice that was sent on each topic.
     sent: BTreeMap<Topic, MonoTime>,
+    /// The time of the last page that services are down, and their number.
+    opened: BTreeMap<Topic, (MonoTime, usize)>,
     /// The newest recovery that no page has covered, and the time at which the progress is reported.
     unreported: Option<(Notice, MonoTime)>,
     /// The services that a page has called back.
@@ -62,11 +66,12 @@ impl Outages {
         let outage = self.0.entry(event.clone()).or_default();
         let notice = match notice.kind {
             NoticeKind::IncidentOpened if is_page => {
-                let paged = outage.sent.entry(topic).or_insert(now);
+                let (paged, count) = outage.opened.entry(topic).or_insert((now, 0));
                 if now.since(*paged) >= SAME_PAGE {
-                    *paged = now;
+                    (*paged, *count) = (now, 0);
                 }
-                if now.since(*paged) < SAME_MESSAGE { notice } else { muted(notice) }
+                *count += 1;
+                if now.since(*paged) < SAME_MESSAGE && *count <= MAX_IN_MESSAGE { notice } else { muted(notice) }
             }
             // Whoever has approved it knows.
             NoticeKind::RunStarted if !is_shared && run.is_some_and(is_approved) => demoted(notice),

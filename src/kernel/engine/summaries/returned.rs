@@ -147,7 +147,9 @@ impl Returns {
 impl Return {
     fn take_summary(&mut self, inputs: Inputs<'_>, region: &RegionName) -> Option<Notice> {
         let ((first, last), now) = (self.period?, inputs.now.mono);
-        if now < (last + QUIET).min(first + MAX_WAIT) {
+        // A fence that is still awaited may page about the same return.
+        let may_page_twice = !self.held.is_empty() && self.alert.is_none() && !self.has_paged_primaries;
+        if may_page_twice || now < (last + QUIET).min(first + MAX_WAIT) {
             return None;
         }
         let fenced: Vec<ServiceName> =
