@@ -81,6 +81,9 @@ fn awaits_approval(incident: &Incident, accepts_loss: bool) -> bool {
             Hold::NoAnswer
                 | Hold::Denied { .. }
                 | Hold::NoQuorum { .. }
+                | Hold::CoolDown { .. }
+                | Hold::FailoverLimit { .. }
+                | Hold::Flapping { .. }
                 | Hold::AfterService { .. }
                 | Hold::TooManyAtOnce { .. }
         ),

@@ -225,7 +225,7 @@ fn suggest_rejoin(inputs: Inputs<'_>, now: Now, service: &ServiceName) -> Option
         let plan = inputs.settings.plan(direction.pair.reprotect.as_ref()?)?;
         let is_possible = matches!(region.database, Database::Fenced | Database::Writable | Database::Standby)
             && region.replication == Replication::None
-            && region.extra <= Writes::WithinRpo
+            && (region.extra <= Writes::WithinRpo || assessment.member.is_proven_test(id))
             && time_for_rejoin(inputs, now, direction).is_some()
             && check_overwrite(inputs, now, direction, false).is_ok();
         if !is_possible {

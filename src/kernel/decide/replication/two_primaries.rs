@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::new_side::is_dormant;
-use crate::decide::placement::duties::{Conflict, Upkeep};
+use crate::decide::placement::duties::{Action, Conflict, Upkeep};
+use crate::decide::placement::member::{ACTIVE, RegionId};
 use crate::decide::placement::observe::assess;
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::stored::{Direction, active_directions};
@@ -141,7 +142,7 @@ pub(crate) fn notify_two_primaries(
         }
         return None;
     };
-    if !pairs.is_empty() && is_reported_as_conflict(cx.inputs(), now, index) {
+    if !pairs.is_empty() && is_reported_as_conflict(cx.inputs(), now, index, &pairs) {
         cx.notifier.scenario_mut(index).has_two_primaries = true;
         return None;
     }
@@ -164,15 +165,8 @@ pub(crate) fn notify_two_primaries(
     notices.second_primaries.retain(|_| !pairs.is_empty());
     notices.second_primaries.extend(unreported.iter().map(|(old, _)| old.clone()));
     let (reported, is_fence_started) = (unreported, notices.is_fence_started);
-    let is_fenced_by_itself = Direction::at(cx.settings, index).is_some_and(|direction| {
-        let may_act = effective_mode(cx.settings, cx.journal.ledger(), scenario) != Mode::AlertOnly;
-        may_act && direction.pair.fence.is_some() && is_to_be_fenced(cx.inputs(), now, direction)
-    });
     let (importance, fact) = match &reported {
-        Some((active, returned)) if is_fenced_by_itself => {
-            (Importance::Page, OutageFact::OldPrimaryReturned { active, returned })
-        }
-        Some((first, second)) => (Importance::Page, OutageFact::TwoPrimaries { first, second }),
+        Some((first, second)) => (Importance::Page, describe_pair(cx.inputs(), now, index, first, second)),
         None => (Importance::Info, OutageFact::OnePrimary),
     };
     let about = Some((scenario.name.clone(), scenario.severity.clone()));
@@ -181,20 +175,51 @@ pub(crate) fn notify_two_primaries(
     if is_fence_started { None } else { reported.map(|(old, _)| old) }
 }
 
-fn is_to_be_fenced(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
-    assess(inputs.settings, inputs, now, direction.service()).is_some_and(|assessment| {
-        let upkeep = assessment.duties().upkeep;
-        !assessment.member.is_in_window
-            && assessment.target_of(direction).is_some_and(|region| upkeep.contains(&(region, Upkeep::Fence)))
-    })
+/// Asks people to fence one of two primaries only if the daemon does not. They might choose the other.
+fn describe_pair<'a>(
+    inputs: Inputs<'_>,
+    now: Now,
+    index: ScenarioIndex,
+    first: &'a ProbeName,
+    second: &'a ProbeName,
+) -> OutageFact<'a> {
+    match Direction::at(inputs.settings, index).and_then(|direction| side_to_be_fenced(inputs, now, direction)) {
+        Some(ACTIVE) => OutageFact::OldPrimaryReturned { active: second, returned: first },
+        Some(_) => OutageFact::OldPrimaryReturned { active: first, returned: second },
+        None => OutageFact::TwoPrimaries { first, second },
+    }
 }
 
-/// True if the page about the service's conflict names the two primaries, together with the choices.
-fn is_reported_as_conflict(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> bool {
+fn side_to_be_fenced(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<RegionId> {
+    let assessment = assess(inputs.settings, inputs, now, direction.service())?;
+    let (member, duties, target) = (&assessment.member, assessment.duties(), assessment.target_of(direction)?);
+    let may_act = effective_mode(inputs.settings, inputs.ledger, direction.scenario) != Mode::AlertOnly;
+    if !may_act || direction.pair.fence.is_none() || member.is_in_window {
+        return None;
+    }
+    let is_left =
+        duties.action == Action::FenceOldSide && member.current_move().is_some_and(|current| current.to == target);
+    if is_left { Some(ACTIVE) } else { duties.upkeep.contains(&(target, Upkeep::Fence)).then_some(target) }
+}
+
+/// True if the page about the service's conflict names the two primaries, together with the choices. A copy under test
+/// is no news when the service fails or moves.
+fn is_reported_as_conflict(
+    inputs: Inputs<'_>,
+    now: Now,
+    index: ScenarioIndex,
+    pairs: &[(ProbeName, ProbeName)],
+) -> bool {
     let direction = Direction::at(inputs.settings, index);
-    direction.and_then(|direction| assess(inputs.settings, inputs, now, direction.service())).is_some_and(
-        |assessment| {
-            assessment.member.run.is_none() && matches!(assessment.duties().conflict, Some((Conflict::TwoWritable, _)))
-        },
-    )
+    let Some(assessment) = direction.and_then(|direction| assess(inputs.settings, inputs, now, direction.service()))
+    else {
+        return false;
+    };
+    let member = &assessment.member;
+    let is_under_test = |probe: &ProbeName| {
+        let tested = member.others().filter(|id| member.is_proven_test(*id));
+        tested.flat_map(|id| &assessment.direction(id).scenario.replication).any(|pair| pair.standby == *probe)
+    };
+    pairs.iter().all(|(first, second)| is_under_test(first) || is_under_test(second))
+        || (member.run.is_none() && matches!(assessment.duties().conflict, Some((Conflict::TwoWritable, _))))
 }
