@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use axum::response::Response;
-use pulldown_cmark::{Event, Options, Parser, Tag, html};
+use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd, html};
 
 use crate::console::render;
 use crate::report::page::STYLE;
@@ -32,9 +32,22 @@ static PAGE: LazyLock<String> = LazyLock::new(|| {
         "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n\
          <meta name=\"viewport\" content=\"width=device-width\">\n<title>You were paged</title>\n<style>\n{STYLE}</style>\n"
     );
-    html::push_html(&mut page, events.into_iter());
+    html::push_html(&mut page, spell_out_files(events));
     page
 });
+
+/// A browser does not follow a link from a server's page to a file, so the file is named after the text of the link.
+fn spell_out_files(events: Vec<Event<'_>>) -> impl Iterator<Item = Event<'_>> {
+    let mut file = None;
+    events.into_iter().filter_map(move |event| match &event {
+        Event::Start(Tag::Link { dest_url, .. }) => {
+            file = dest_url.strip_prefix("file://").map(|path| format!(" ({path})"));
+            file.is_none().then_some(event)
+        }
+        Event::End(TagEnd::Link) => Some(file.take().map_or(event, |path| Event::Text(path.into()))),
+        _ => Some(event),
+    })
+}
 
 /// Returns the anchor that the repository's site gives a heading.
 fn anchor(title: &str) -> String {
@@ -46,4 +59,17 @@ fn anchor(title: &str) -> String {
 
 pub(in crate::console) async fn show() -> Response {
     render::document(&PAGE)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn installed_manual_is_named_and_not_linked() {
+        let mut page = String::new();
+        html::push_html(&mut page, spell_out_files(Parser::new("[a](file:///doc/a.md) [b](#b)").collect()));
+        assert_eq!(page, "<p>a (/doc/a.md) <a href=\"#b\">b</a></p>\n");
+        assert!(!PAGE.contains("file:"));
+    }
 }
