@@ -178,11 +178,13 @@ pub(crate) fn drive_precheck(cx: &mut RunContext<'_>, now: Now, driver: &mut Dri
     }
 }
 
-/// True if a result is missing only because this daemon is busy. Every attempt ends with a result of some kind.
+/// True if a result is missing only because this daemon is busy, and lacks the time or the sockets. Every attempt ends
+/// with a result of some kind.
 fn is_delayed_here(monitor: &Monitor, attempt: &PrecheckAttempt, now: MonoTime) -> bool {
     let is_delayed = |probe: &Detector| {
         let cause = probe.latest.as_ref().and_then(|latest| latest.cause.as_ref()).map(|cause| cause.kind);
-        probe.attempted_at() < Some(attempt.since) || cause == Some(CauseKind::Stalled)
+        probe.attempted_at() < Some(attempt.since)
+            || matches!(cause, Some(CauseKind::Stalled | CauseKind::LocalResource))
     };
     let probes = attempt.requested.iter().chain(&monitor.settings().anchors);
     now.since(attempt.since) < MAX_OWN_DELAY && probes.filter_map(|probe| monitor.detector(probe)).any(is_delayed)

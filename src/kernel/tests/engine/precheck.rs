@@ -74,7 +74,7 @@ fn attempts_started_before_precheck_are_ignored() {
 fn inconclusive_precheck_aborts_run() {
     let mut harness = start_precheck(settings());
     for probe in PRIMARY_PROBES {
-        harness.set_observation(probe, unknown_probe());
+        harness.set_observation(probe, ProbeObservation::unknown(CauseKind::LocalSettings, "no certificate"));
     }
     harness.run_for(4);
     assert_eq!(harness.result(), Some(RunResult::Aborted));
@@ -91,6 +91,19 @@ fn precheck_waits_for_attempts_that_a_busy_daemon_makes_late() {
     }
     assert_eq!((harness.result(), harness.changes().as_str()), (None, ""));
     harness.run_for(4);
+    assert_eq!((harness.result(), harness.runs().len()), (Some(RunResult::Done), 1));
+}
+
+#[test]
+fn precheck_waits_for_a_daemon_that_is_out_of_sockets() {
+    let mut harness = start_precheck(settings());
+    for probe in PRIMARY_PROBES {
+        harness.set_observation(probe, ProbeObservation::unknown(CauseKind::LocalResource, "too many open files"));
+    }
+    harness.run_for(4);
+    assert_eq!((harness.result(), harness.changes().as_str()), (None, ""));
+    harness.start_outage();
+    harness.run_for(8);
     assert_eq!((harness.result(), harness.runs().len()), (Some(RunResult::Done), 1));
 }
 

@@ -171,7 +171,7 @@ fn silent_witnesses_cannot_pass_precheck() {
     }));
     harness.start_outage();
     for probe in PRIMARY_PROBES {
-        harness.set_observation(probe, unknown_probe());
+        harness.set_observation(probe, ProbeObservation::unknown(CauseKind::LocalSettings, "no certificate"));
     }
     harness.set_observation("standby", lagging(Duration::ZERO));
     let both_down = [("w1", "b", Health::Down), ("w2", "c", Health::Down)];
