@@ -205,6 +205,7 @@ fn inconclusive(plan: &PlanName, at: WallTime, reason: &str) -> PlanReadinessVie
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
 
     use super::*;
     use crate::config::{LoadOptions, load};
