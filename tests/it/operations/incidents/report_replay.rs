@@ -96,6 +96,9 @@ async fn replay_spans_a_crash_and_restart() -> Result<()> {
     let mut daemon = shop.start().await?;
     shop.break_api();
     let incident = shop.wait_for_approval_request().await?;
+    // The recording is written after the journal, by another thread.
+    eventually(SOON, "the request to be recorded", async || shop.run_json(&["replay", incident.id.as_str()]).await)
+        .await?;
     daemon.kill9();
     daemon.wait_exit(SOON).await?;
     let mut daemon = shop.start_unchecked().await?;
