@@ -221,11 +221,13 @@ mod tests {
     fn unresponsive_manager_does_not_block() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("notify");
-        let _manager = UnixDatagram::bind(&path).unwrap();
+        let manager = UnixDatagram::bind(&path).unwrap();
         let mut systemd = Systemd::new(Some(path.as_os_str()), Some(Duration::from_secs(2)));
-        let started = std::time::Instant::now();
+        // The manager reads only afterwards, so a send that waited for it would never return.
         (0..5000).for_each(|_| systemd.feed());
-        assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
+        manager.set_nonblocking(true).unwrap();
+        let received = std::iter::from_fn(|| manager.recv(&mut [0; 64]).ok()).count();
+        assert!((1..5000).contains(&received), "its queue was not full: {received}");
     }
 
     #[test]

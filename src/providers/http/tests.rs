@@ -1,7 +1,5 @@
 //! Tests with malicious responses. Each must yield a named cause in bounded time and memory.
 
-use std::time::Instant;
-
 use serde_json::json;
 
 use crate::sdk::probe::tests::*;
@@ -22,11 +20,9 @@ async fn stalled_tls_handshake_times_out() {
             let _ = stream.read_to_end(&mut rest).await;
         })
         .await;
-        let started = Instant::now();
-        let observation = run_attempt(&*http_probe(&stalling, "https", json!({})), SHORT_TIMEOUT).await;
+        let observation = run_hanging_attempt(&*http_probe(&stalling, "https", json!({}))).await;
         assert_observed(&observation, Health::Down, CauseKind::Timeout);
         assert!(observation.cause().unwrap().detail.contains("no handshake"), "{observation:?}");
-        assert!(started.elapsed() < LONG_TIMEOUT / 2);
     }
 }
 
@@ -112,12 +108,10 @@ async fn slow_response_times_out() {
             }
         })
         .await;
-        let started = Instant::now();
         assert_observed(
-            &run_attempt(&*http_probe(&dripping, "http", json!({ "contains": "end" })), SHORT_TIMEOUT).await,
+            &run_hanging_attempt(&*http_probe(&dripping, "http", json!({ "contains": "end" }))).await,
             Health::Down,
             CauseKind::Timeout,
         );
-        assert!(started.elapsed() < LONG_TIMEOUT / 2);
     }
 }

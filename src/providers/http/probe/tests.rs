@@ -164,10 +164,8 @@ async fn timeout_covers_headers_and_body() {
     })
     .await;
     for server in [silent, trickle, slow_headers] {
-        let started = std::time::Instant::now();
-        let observation = run_attempt(&*http_probe(&server, json!({})), SHORT_TIMEOUT).await;
+        let observation = run_hanging_attempt(&*http_probe(&server, json!({}))).await;
         assert_observed(&observation, Health::Down, CauseKind::Timeout);
-        assert!(started.elapsed() < LONG_TIMEOUT / 2);
     }
 }
 

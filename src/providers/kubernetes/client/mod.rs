@@ -225,7 +225,10 @@ mod tests {
 
     #[tokio::test]
     async fn hung_plugin_blocks_neither_caller_nor_other_clusters() {
-        let file = kubeconfig(&[("hangs", &["sleep", "4"]), ("fails", &["false"]), ("none", &["/nonexistent"])]);
+        // The plugin hangs until the test has ended.
+        let dir = tempfile::tempdir().expect("a folder");
+        let script = format!("while [ -d {} ]; do sleep 0.1; done", dir.path().display());
+        let file = kubeconfig(&[("hangs", &["sh", "-c", &script]), ("fails", &["false"]), ("none", &["/nonexistent"])]);
         let clients = Clients::new(&Limits::default());
         let cluster = |context: &str| KubernetesCluster {
             kubeconfig: Some(file.path().to_owned()),
@@ -235,7 +238,6 @@ mod tests {
         let (short, long) = (started + Duration::from_millis(300), started + Duration::from_secs(30));
         let (hangs, token) = (cluster("hangs"), cluster("token"));
         let (hung, other) = tokio::join!(clients.kubernetes(&hangs, short), clients.kubernetes(&token, long));
-        assert!(started.elapsed() < Duration::from_secs(3), "{:?}", started.elapsed());
         assert_eq!(hung.err().map(|failure| failure.kind), Some(FailureKind::Again));
         assert!(other.is_ok(), "another cluster's client");
         for context in ["fails", "none"] {

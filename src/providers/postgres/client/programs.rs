@@ -249,8 +249,11 @@ mod tests {
 
     #[tokio::test]
     async fn inherited_pipe_does_not_block() {
-        let started = Instant::now();
-        let output = shell("sleep 8 & exit 0").output(test_deadline(), None).await.expect("it ran");
-        assert!(output.well && started.elapsed() < Duration::from_secs(6));
+        // The child holds the pipe until the test has ended.
+        let dir = tempfile::tempdir().expect("a folder");
+        let program = shell(&format!("while [ -d {} ]; do sleep 0.1; done & exit 0", dir.path().display()));
+        let output = program.output(Instant::now() + Duration::from_secs(3600), None);
+        let output = tokio::time::timeout(Duration::from_secs(60), output).await.expect("it waits for the pipe");
+        assert!(output.expect("it ran").well);
     }
 }

@@ -46,16 +46,24 @@ pub async fn race(addresses: &[SocketAddr]) -> Result<TcpStream, Vec<(SocketAddr
 
 /// Like [`race`], without the system call for `TCP_NODELAY`, which a client that writes once per response does not need.
 pub(crate) async fn race_with_nagle(addresses: &[SocketAddr]) -> Result<TcpStream, Vec<(SocketAddr, io::Error)>> {
+    race_with_delay(addresses, CONNECTION_ATTEMPT_DELAY).await
+}
+
+/// Tries the next address when one has failed, or has been silent for `attempt_delay`.
+pub(crate) async fn race_with_delay(
+    addresses: &[SocketAddr],
+    attempt_delay: Duration,
+) -> Result<TcpStream, Vec<(SocketAddr, io::Error)>> {
     let Some((first, others)) = addresses.split_first() else { return Err(Vec::new()) };
     // Fast path without allocations: the first address almost always connects at once.
     let mut attempt = std::pin::pin!(connect(*first));
-    let mut errors = match tokio::time::timeout(CONNECTION_ATTEMPT_DELAY, &mut attempt).await {
+    let mut errors = match tokio::time::timeout(attempt_delay, &mut attempt).await {
         Ok((_, Ok(stream))) => return Ok(stream),
         Ok((address, Err(error))) => vec![(address, error)],
         Err(_) => Vec::new(),
     };
     let mut running: FuturesUnordered<_> = errors.is_empty().then_some(Either::Left(attempt)).into_iter().collect();
-    let delay = CONNECTION_ATTEMPT_DELAY.min(ALL_ATTEMPTS_WITHIN / u32::try_from(others.len()).unwrap_or(1).max(1));
+    let delay = attempt_delay.min(ALL_ATTEMPTS_WITHIN / u32::try_from(others.len()).unwrap_or(1).max(1));
     let repeat = REPEATS.try_acquire();
     let mut candidates = others.iter().chain(repeat.is_ok().then_some(first)).copied().enumerate();
     loop {

@@ -104,11 +104,9 @@ async fn failed_handshake_is_down() {
         let _ = stream.read_to_end(&mut rest).await;
     })
     .await;
-    let started = std::time::Instant::now();
-    let observation = run_attempt(&*tls_probe(&silent, &trusted, json!({})), SHORT_TIMEOUT).await;
+    let observation = run_hanging_attempt(&*tls_probe(&silent, &trusted, json!({}))).await;
     assert_observed(&observation, Health::Down, CauseKind::Timeout);
     assert!(observation.cause().unwrap().detail.contains("no handshake"), "{observation:?}");
-    assert!(started.elapsed() < LONG_TIMEOUT / 2);
     let cutting = Server::start(|_, stream| async move { drop(stream) }).await;
     assert_observed(
         &run_attempt(&*tls_probe(&cutting, &trusted, json!({})), LONG_TIMEOUT).await,

@@ -26,6 +26,16 @@ pub(crate) const LONG_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout of an attempt that is expected to hang.
 pub(crate) const SHORT_TIMEOUT: Duration = Duration::from_millis(200);
 
+/// A time limit that no test outlasts. What returns under it has not waited for it.
+pub(crate) const NEVER: Duration = Duration::from_secs(3600);
+
+/// Runs an attempt that hangs. Its own short timeout must end it before any longer timer of the probe does. Timers fire
+/// in their order however slow the machine is.
+pub(crate) async fn run_hanging_attempt(probe: &dyn AnyProbe) -> ProbeObservation {
+    let attempt = tokio::time::timeout(LONG_TIMEOUT / 2, run_attempt(probe, SHORT_TIMEOUT));
+    attempt.await.expect("the attempt outlasted its timeout")
+}
+
 pub(crate) fn context() -> ProbeContext {
     ProbeContext::new(ProbeClients::system(), LONG_TIMEOUT)
 }

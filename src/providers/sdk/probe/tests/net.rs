@@ -5,6 +5,7 @@ use serde_json::json;
 use super::dns_server::{context_with_resolver, start_dns_server};
 use super::*;
 use crate::http::HttpProbe;
+use crate::sdk::net::dial::race_with_delay;
 use crate::sdk::prober::dial::dial_any;
 use crate::tcp::TcpProbe;
 
@@ -34,15 +35,15 @@ async fn nxdomain_is_down_and_resolver_failure_is_unknown() {
     }
 }
 
-/// The attempt is never Up and ends promptly, with a resolution or connection cause.
+/// The attempt is never Up and ends by itself, with a resolution or connection cause.
 #[tokio::test]
-async fn cname_loop_and_wrong_family_fail_promptly() {
+async fn cname_loop_and_wrong_family_fail_without_a_timeout() {
     let (server, _tasks) = start_dns_server().await;
     let context = context_with_resolver(server);
-    let started = std::time::Instant::now();
     for name in ["loop.example", "crossed.example"] {
         for probe in probes_for(&context, name, 1) {
-            let observation = run_attempt(&*probe, LONG_TIMEOUT).await;
+            let attempt = tokio::time::timeout(LONG_TIMEOUT * 6, run_attempt(&*probe, NEVER));
+            let observation = attempt.await.expect("it follows the names for ever");
             println!("{name}: {observation:?}");
             let kind = observation.cause().map(|cause| cause.kind);
             let expected_kinds = [CauseKind::NameNotFound, CauseKind::LocalResolver, CauseKind::ConnectionRefused];
@@ -52,7 +53,6 @@ async fn cname_loop_and_wrong_family_fail_promptly() {
             );
         }
     }
-    assert!(started.elapsed() < LONG_TIMEOUT, "{:?}", started.elapsed());
 }
 
 #[tokio::test]
@@ -96,32 +96,42 @@ async fn unreachable_databases_are_down_without_leaking_secrets() {
 #[tokio::test]
 async fn black_holed_address_falls_back_to_next() {
     let (hole, server) = (black_hole().await, Server::with_response("").await);
-    let started = std::time::Instant::now();
-    let stream = dial_any(&[hole.0, server.address]).await.unwrap();
-    assert_eq!(stream.peer_addr().unwrap(), server.address);
-    assert!(started.elapsed() < Duration::from_millis(900), "{:?}", started.elapsed());
-    // After a refusal the next address is tried immediately.
-    let started = std::time::Instant::now();
-    dial_any(&[closed_port().await, server.address]).await.unwrap();
-    assert!(started.elapsed() < Duration::from_millis(200), "{:?}", started.elapsed());
+    let addresses = [hole.0, server.address];
+    let stream = tokio::time::timeout(LONG_TIMEOUT * 6, dial_any(&addresses)).await.expect("it waits for the first");
+    assert_eq!(stream.unwrap().peer_addr().unwrap(), server.address);
 }
 
-/// The first SYN is dropped because the backlog is full. The backlog drains long before the kernel retransmits after
-/// one second.
 #[tokio::test]
-async fn lost_syn_is_retried_early() {
+async fn refusal_leads_to_the_next_address_without_a_delay() {
+    let server = Server::with_response("").await;
+    let addresses = [closed_port().await, server.address];
+    let stream = tokio::time::timeout(LONG_TIMEOUT * 6, race_with_delay(&addresses, NEVER)).await;
+    assert_eq!(stream.expect("it waits for the delay").unwrap().peer_addr().unwrap(), server.address);
+}
+
+/// Returns the number of sockets that wait for an answer to their SYN from this port: state 02 in proc_net(5).
+fn unanswered_syns(port: u16) -> usize {
+    let sockets = std::fs::read_to_string("/proc/net/tcp").unwrap();
+    sockets.lines().filter(|line| line.contains(&format!(":{port:04X} 02 "))).count()
+}
+
+/// The first SYN is dropped because the backlog is full. The kernel would send it again from the same socket, so a
+/// second socket is our own attempt. The backlog drains only when that is seen.
+#[tokio::test]
+async fn lost_syn_is_retried_from_a_second_socket() {
     let (address, held, listener) = black_hole().await;
+    let earlier = unanswered_syns(address.port());
     let drain_backlog = async {
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        while unanswered_syns(address.port()) < earlier + 2 {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
         for _ in &held {
             listener.accept().await.unwrap();
         }
     };
-    let started = std::time::Instant::now();
     let addresses = [address];
-    let (dialled, ()) = tokio::join!(dial_any(&addresses), drain_backlog);
-    dialled.unwrap();
-    assert!(started.elapsed() < Duration::from_millis(900), "{:?}", started.elapsed());
+    let both = tokio::time::timeout(LONG_TIMEOUT * 6, async { tokio::join!(dial_any(&addresses), drain_backlog) });
+    both.await.expect("there was no second attempt").0.unwrap();
 }
 
 #[tokio::test]
@@ -129,15 +139,14 @@ async fn latency_excludes_name_resolution() {
     let (server, _tasks) = start_dns_server().await;
     let context = context_with_resolver(server);
     let web = Server::with_response("HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await;
-    let http: HttpProbe = serde_json::from_value(
-        json!({ "url": format!("http://slow.example:{}/", web.address.port()), "max_latency": "250ms" }),
-    )
-    .unwrap();
+    let http: HttpProbe =
+        serde_json::from_value(json!({ "url": format!("http://slow.example:{}/", web.address.port()) })).unwrap();
     let probe = ProbeKind::Http(http).build(&context).unwrap();
     let started = std::time::Instant::now();
     let observation = run_attempt(&*probe, LONG_TIMEOUT).await;
-    assert!(started.elapsed() > Duration::from_millis(300), "the resolver was quick: {:?}", started.elapsed());
-    assert_eq!(observation.health(), Health::Up, "{observation:?}");
+    let ProbeObservation::Up { latency, .. } = observation else { panic!("{observation:?}") };
+    // The resolver's 300 ms and the latency are separate parts of the attempt, however long that takes.
+    assert!(Duration::from_millis(300) + latency <= started.elapsed(), "{latency:?} of {:?}", started.elapsed());
 }
 
 #[test]
