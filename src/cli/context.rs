@@ -146,12 +146,34 @@ pub(crate) fn state_file(global: &Global, file: Option<&Path>) -> Result<PathBuf
 /// Returns the socket path from the command line, the configuration or the default. The configuration is not validated
 /// and may be malformed: a typo in it must not prevent `abort`.
 fn socket_path(global: &Global) -> PathBuf {
-    let explicit = global.socket.clone();
+    named_socket(global).or_else(|| configured_socket(&config_path(global))).unwrap_or_else(|| DEFAULT_SOCKET.into())
+}
+
+fn named_socket(global: &Global) -> Option<PathBuf> {
     let from_env = || std::env::var_os("FAILOVERD__DAEMON__SOCKET").filter(|path| !path.is_empty()).map(PathBuf::from);
-    explicit
-        .or_else(from_env)
-        .or_else(|| configured_socket(&config_path(global)))
-        .unwrap_or_else(|| DEFAULT_SOCKET.into())
+    global.socket.clone().or_else(from_env)
+}
+
+/// Fails if only `--config` says which daemon is meant, and that file cannot be read.
+///
+/// The default socket would be used otherwise, so a command for `stagign.toml` would move production. The default file
+/// does mean that socket to the operators who may not read it.
+pub(crate) fn check_daemon_is_known(global: &Global) -> Result<(), Failure> {
+    let is_named = named_socket(global).is_some() || global.remote.as_ref().is_some_and(|url| !url.is_empty());
+    let Some(file) = global.config.as_deref().filter(|_| !is_named) else { return Ok(()) };
+    let error = match std::fs::File::open(file) {
+        Ok(_) if file.is_dir() => std::io::ErrorKind::IsADirectory.into(),
+        Ok(_) => return Ok(()),
+        Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied && file == Path::new(DEFAULT_CONFIG) => {
+            return Ok(());
+        }
+        Err(error) => error,
+    };
+    Err(Failure::usage(format!(
+        "nothing was done, because {} cannot be read ({error}), and it says which daemon is meant: correct --config \
+         (FAILOVERD_CONFIG), or name the daemon with --socket or --remote",
+        file.display()
+    )))
 }
 
 /// Returns the socket set by the main file or, with precedence, by a fragment in `conf.d`.

@@ -47,6 +47,9 @@ pub fn test(global: &Global, args: &commands::changes::random::TestOrRandomArgs)
 /// # Errors
 /// Returns a [`Failure`] with the exit code documented in the help text.
 pub async fn dispatch(global: &Global, subcommand: &CliCommand) -> Result<(), Failure> {
+    if is_order(subcommand) {
+        context::check_daemon_is_known(global)?;
+    }
     let mut subcommand = subcommand.clone();
     if let Some((name, wanted)) = id_argument(&mut subcommand) {
         let resolved = service_names::resolve(global, name, wanted).await;
@@ -98,6 +101,24 @@ pub async fn dispatch(global: &Global, subcommand: &CliCommand) -> Result<(), Fa
         CliCommand::Report(args) => commands::history::report::report(global, args).await,
         CliCommand::Replay(args) => commands::history::replay::run(global, args),
         _ => dispatch_to_daemon(&Context::new(global)?, subcommand).await,
+    }
+}
+
+/// True if the subcommand has a daemon change something. The others only read, or use no daemon.
+fn is_order(subcommand: &CliCommand) -> bool {
+    use CliCommand::{
+        Abort, Ack, Approve, Close, Declare, Deny, Drill, Execute, Failback, Failover, FollowUp, Grade, HandOver, Mode,
+        Pause, Reload, Reprotect, Resume, Step, Switchover, Token,
+    };
+    match subcommand {
+        FollowUp(commands::operate::follow_up::FollowUpCommand::List)
+        | Token(commands::setup::token::TokenCommand::List) => false,
+        Approve(_) | Deny { .. } | Ack { .. } | Declare(_) | Close { .. } | Grade(_) | FollowUp(_) => true,
+        Failover(_) | Failback(_) | Switchover(_) | Reprotect(_) | Execute(_) | Drill(_) | Step(_) | Abort { .. } => {
+            true
+        }
+        Pause { .. } | Resume { .. } | Mode { .. } | Reload | HandOver { .. } | Token(_) => true,
+        _ => false,
     }
 }
 

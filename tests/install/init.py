@@ -49,9 +49,14 @@ database = "apiVersion: postgresql.cnpg.io/v1\nkind: Cluster\nmetadata: {name: o
 until(lambda: run("kubectl", "apply", "-f", "-", given=database))
 
 told = run(BINARY, "init", "-c", "all.toml", "--aws", "--primary-region=us-east-1", "--backup-region=us-west-2", "--kubernetes",
-           f"--prometheus=http://{prometheus}", *(f"--patroni={patroni}/{cluster}" for cluster in ["east", "west", "north", "none"]))
-has(told, "databases in us-east-1: 1", "taken: 2 of 3", "CloudNativePG clusters: 1", "Patroni could not be read",
-    "again with --force")
+           f"--prometheus=http://{prometheus}", *(f"--patroni={patroni}/{cluster}" for cluster in ["east", "west", "north"]))
+has(told, "databases in us-east-1: 1", "taken: 2 of 3", "CloudNativePG clusters: 1")
+# Without its database, the service would move to a region that lacks the data.
+for unread in [f"--patroni={patroni}/none", "--database=redis://127.0.0.1:1 --database=redis://127.0.0.1:2"]:
+    refusal = run(BINARY, "init", "-c", "unread.toml", "--primary=http://a.example", "--backup=http://b.example",
+                  *unread.split(), fails=True)
+    has(refusal, "could not be read", "No file was written")
+    assert not list(WORK.glob("unread.toml*"))
 text = (WORK / "all.toml").read_text()
 has(text, '"us-west-2" = "shop-replica"', ":pages", '"api.shop.example"', '"default/web"', "orders-rw.default", "patroni.promote",
     'database.patroni = { api = { "us-east-1" = ["http://east.example:8008"]')

@@ -177,7 +177,8 @@ fn prompt_for_args(mut args: InitArgs) -> Result<InitArgs, Failure> {
     Ok(args)
 }
 
-/// Discovers resources from all sources. A source that fails is reported and does not stop the others.
+/// Discovers resources from all sources. A source that fails is reported and does not stop the others, unless it is a
+/// database that was named.
 async fn discover(args: &InitArgs, config: &Path) -> Result<(Draft, Option<DatabaseFiles>), Failure> {
     let (mut draft, clients) = (Draft::default(), Clients::new(&Default::default()));
     draft.rto = args.rto;
@@ -226,18 +227,16 @@ async fn discover(args: &InitArgs, config: &Path) -> Result<(Draft, Option<Datab
         results.push(("Prometheus", monitoring::discover_prometheus(&mut draft, &clients, url).await));
     }
     for url in &args.patroni {
-        results.push(("Patroni", monitoring::discover_patroni(&mut draft, &clients, url).await));
+        let found = monitoring::discover_patroni(&mut draft, &clients, url).await;
+        results.push(("Patroni", Ok(found.map_err(|failure| unread_database("Patroni", &failure.reason))?)));
     }
     let mut database = None;
     if !args.redis.is_empty() {
         let source = if args.redis.iter().all(|url| url.starts_with("redis")) { "Redis" } else { "The database" };
-        match database_pair::Pair::survey(&args.redis, regions, deadline()).await {
-            Ok(pair) => {
-                let files = database.insert(DatabaseFiles::new(pair, config)?);
-                results.push((source, Ok(files.pair().declare(&mut draft, &files.entries()))));
-            }
-            Err(failure) => results.push((source, Err(failure))),
-        }
+        let pair = database_pair::Pair::survey(&args.redis, regions, deadline()).await;
+        let pair = pair.map_err(|failure| unread_database(source, &failure.reason))?;
+        let files = database.insert(DatabaseFiles::new(pair, config)?);
+        results.push((source, Ok(files.pair().declare(&mut draft, &files.entries()))));
     }
     monitoring::declare_patroni(&mut draft, regions);
     draft.declare_services(regions, health, args.rpo);
@@ -251,6 +250,12 @@ async fn discover(args: &InitArgs, config: &Path) -> Result<(Draft, Option<Datab
         }
     }
     Ok((draft, database))
+}
+
+/// A service without its database would count as protected, and its traffic would move to a region without the data.
+fn unread_database(source: &str, reason: &str) -> Failure {
+    let text = format!("{source} could not be read: {reason}. No file was written: check its address and your access.");
+    Failure::new(Exit::Failed, "nothing_found", sanitize(&text))
 }
 
 /// Returns the settings that keep the daemon's files beside the configuration. They continue the table `[daemon]`.
