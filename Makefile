@@ -3,30 +3,29 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help build test test-long test-offline test-demo test-simulator build-tests check-long-requirements lint sim histories mutants faults chaos fuzz packages from-source demo screenshots bench bench-detect bench-runtime bench-cost clean
+.PHONY: help build test test-long test-offline test-demo test-simulator build-tests check-long-requirements nightly advisories lint sim histories mutants faults chaos fuzz packages from-source demo screenshots bench bench-detect bench-runtime bench-cost clean
 export PATH := $(PATH):$(HOME)/.cargo/bin
-# Property tests try the same cases each time; another number tries others.
-export PROPTEST_RNG_SEED ?= 1
-# The tests poll, and each attempt that fails would capture a backtrace.
-export RUST_LIB_BACKTRACE ?= 0
 
+# `make test` builds just what `cargo test` builds. The long suites need an optimized kernel, and get a build of our own
+# crates for themselves, which clippy compiles and lints. `cargo clippy` and `cargo doc` would check every dependency once
+# more. CI sets LONG_BUILD for `make test` too.
+CARGO_FLAGS := --locked
+ifneq ($(LONG_BUILD)$(filter test-long faults histories,$(MAKECMDGOALS)),)
+export LONG_BUILD := 1
 # `deny` in CI, whose compiler is fixed. A newer one has new warnings, which must not stop anybody else.
 export WARNINGS ?= warn
+export RUSTC_WORKSPACE_WRAPPER := $(CURDIR)/tests/rustc.sh
+export CLIPPY_ARGS := $(if $(filter deny,$(WARNINGS)),-Dwarnings,--cap-lints=warn)
+# jemalloc takes minutes to compile.
+CARGO_FLAGS += --no-default-features --features all-providers
+endif
 
-# One feature set for all that is built, so that each crate is built once.
-CARGO_FLAGS := --workspace --locked --no-default-features --features all-providers,crash-points,sabotage
-# Our own packages are compiled by clippy, which lints what it builds, and documented with what is built. `cargo clippy`
-# and `cargo doc` would have every dependency checked once more, which takes longer than all the rest of both.
-LINTED := RUSTC_WORKSPACE_WRAPPER='$(CURDIR)/tests/rustc.sh' RUSTDOC='$(CURDIR)/tests/rustdoc.sh' \
-	CLIPPY_ARGS=$(if $(filter deny,$(WARNINGS)),-Dwarnings,--cap-lints=warn)
+# The tests on servers are not among cargo's defaults.
+ALL_TARGETS := --all-targets --test it
 # rustc's allocator then causes a third of the page faults.
 HUGE_PAGES := MALLOC_CONF=thp:always
 TARGET := $(or $(CARGO_TARGET_DIR),target)
-
-# $(call phase,name,command): runs the command and says how long it took.
-define phase
-@printf '== %s\n' '$(1)'; begun=$$SECONDS; $(2); printf '== %s: %ds\n' '$(1)' $$((SECONDS - begun))
-endef
+PHASE := tests/phase.sh
 
 help: ## This list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s  %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -36,28 +35,26 @@ build: ## The optimized binary: target/release/failoverd
 
 # The tests on real servers that `make test` runs. They need no root, and only what Debian and Ubuntu have.
 ROUND_TRIPS := two_way::pairs:: two_way::mysql::mariadb every_aws_action_completes
-# The tests without servers that it leaves to `make test-long`.
-SLOW := leadership_seeded:: every_example_has_tests
-# The same for the random and paired faults of declared services.
+# The tests of declared services that play only a sample of their histories without SIM_FULL.
 HISTORIES := tests::random:: cases::pairs:: cases::every_command:: cases::formats::
 
-# The daemon refuses files that a group may write. The time limit ends a test that hangs.
-CARGO_TEST := umask 022; $(LINTED) timeout --foreground 60m cargo test $(CARGO_FLAGS) --no-fail-fast --quiet
-NEXTEST := umask 022; $(LINTED) tests/fleet/in-memory.sh cargo nextest run $(CARGO_FLAGS) --test it --no-fail-fast
+# The time limit ends a test that hangs.
+CARGO_TEST := timeout --foreground 60m cargo test $(CARGO_FLAGS) --no-fail-fast --quiet
+NEXTEST := tests/fleet/in-memory.sh cargo nextest run $(CARGO_FLAGS) --test it --no-fail-fast
 # Most tests wait most of the time, for an interval, a lease or a server, so that several share a core.
 THREADS := $$((3 * $$(nproc)))
+# The daemon refuses files that a group may write.
+UMASK := umask 022
 
-test: ## For each change: unit and kernel tests, 1,000 seeds, and round trips on real servers
-	$(call phase,install,tests/fleet/install.sh test)
-	@$(MAKE) build-tests
-	$(call phase,tests,$(CARGO_TEST) --lib --test engine --test architecture -- --test-threads $(THREADS) $(SLOW:%=--skip %) $(HISTORIES:%=--skip %))
-	$(call phase,seeds,export SIM_SEEDS=1000; $(CARGO_TEST) --test sim -- seeds_hold transcripts:: stored::)
-	$(call phase,round trips,$(CARGO_TEST) --test it -- --test-threads $(THREADS) $(ROUND_TRIPS))
+test: ## For each change: `cargo test`, and round trips on real servers
+	@tests/fleet/install.sh test
+	@$(PHASE) 'cargo test' $(CARGO_TEST) -- --test-threads $(THREADS)
+	@$(UMASK); $(PHASE) 'round trips' $(CARGO_TEST) --test it -- --test-threads $(THREADS) $(ROUND_TRIPS)
 
-test-long: check-long-requirements ## The rest of what CI runs: linters, the other servers, the whole simulator (as root)
-	$(call phase,install,tests/fleet/install.sh long)
-	@$(MAKE) build-tests
-	$(call phase,tests as root,$(CARGO_TEST) --lib -- --ignored --skip write_fixtures)
+test-long: check-long-requirements ## The rest of what CI runs: linters, the other servers, more seeds and histories (as root)
+	@tests/fleet/install.sh long
+	@cargo build $(CARGO_FLAGS) $(ALL_TARGETS)
+	@$(PHASE) 'tests as root' $(CARGO_TEST) --lib -- --ignored --skip write_fixtures
 	$(side_by_side)
 	@tests/it/slowest.py target/nextest/default/junit.xml
 
@@ -66,15 +63,15 @@ check-long-requirements:
 	@cargo nextest --version >/dev/null 2>&1 || { echo 'make: run `cargo install --locked cargo-nextest`' >&2; exit 1; }
 
 build-tests:
-	$(call phase,lint and build,$(HUGE_PAGES) $(LINTED) cargo build $(CARGO_FLAGS) --all-targets)
+	@$(HUGE_PAGES) $(PHASE) build cargo build $(CARGO_FLAGS) $(ALL_TARGETS)
 
 # What does not depend on time gets the CPU time that the tests on servers leave, and the simulator what is left then.
 define side_by_side
-@logs=$$(mktemp -d); set -m; \
+@$(UMASK); logs=$$(mktemp -d); set -m; \
 nice -n 10 $(MAKE) test-offline >"$$logs/offline" 2>&1 & offline=$$!; \
 nice -n 19 $(MAKE) test-simulator >"$$logs/simulator" 2>&1 & simulator=$$!; set +m; \
 trap 'kill -- -$$offline -$$simulator 2>/dev/null || true; rm -r "$$logs"' EXIT; failed=0; \
-$(NEXTEST) --test-threads $(THREADS) -- $(ROUND_TRIPS:%=--skip %) || failed=$$?; \
+$(PHASE) 'tests on servers' $(NEXTEST) --test-threads $(THREADS) -- $(ROUND_TRIPS:%=--skip %) || failed=$$?; \
 wait $$offline || failed=$$?; cat "$$logs/offline"; \
 $(MAKE) test-demo || failed=$$?; \
 wait $$simulator || failed=$$?; cat "$$logs/simulator"; \
@@ -82,30 +79,50 @@ exit $$failed
 endef
 
 test-offline:
-	$(call phase,format,cargo fmt --all --check)
-	$(call phase,scripts,tests/lint/run.sh)
-	$(call phase,dependencies,tests/deny.sh)
-	$(call phase,documentation,$(CARGO_TEST) --doc)
-	$(call phase,slow tests,$(CARGO_TEST) --lib --test engine -- $(SLOW))
-	$(call phase,runbooks,$(CARGO_TEST) --test runbooks)
+	@$(PHASE) format cargo fmt --all --check
+	@$(PHASE) scripts tests/lint/run.sh
+	@$(PHASE) dependencies tests/deny.sh
+	@RUSTDOC='$(CURDIR)/tests/rustdoc.sh' $(PHASE) documentation $(CARGO_TEST) --doc
 
 # With the binary of the tests. `make demo` would build our crates once more, without the optional providers.
 test-demo:
-	$(call phase,demo,umask 022; $(TARGET)/debug/examples/demo)
+	@$(PHASE) demo $(TARGET)/debug/examples/demo
 
 test-simulator:
-	$(call phase,simulator,export SIM_FULL=1; $(CARGO_TEST) --test model --test sim)
-	$(call phase,histories,export SIM_FULL=1; $(CARGO_TEST) --lib -- $(HISTORIES))
+	@SIM_FULL=1 $(PHASE) histories $(CARGO_TEST) --lib -- $(HISTORIES)
+	@SIM_FULL=1 $(PHASE) leadership $(CARGO_TEST) --test engine -- leadership_seeded::
+	@SIM_FULL=1 SIM_SEEDS=1000 $(PHASE) seeds $(CARGO_TEST) --test sim -- seeds_ no_history_makes
+
+# The number of the day, so that each night plays seeds that no earlier one has played.
+NIGHT ?= $(shell echo $$(($$(date +%s) / 86400)))
+NIGHTLY := sim faults histories chaos fuzz advisories
+
+nightly: ## All that runs each night, for hours (as root). PARTS="sim faults" runs only those
+	@failed=; for part in $(or $(PARTS),$(NIGHTLY)); do \
+	case $$part in \
+	histories) set -- EACH=200 FROM=$$(($(NIGHT) * 100000)) ;; \
+	chaos) set -- SEEDS="$$(seq -s ' ' $$(($(NIGHT) * 12)) $$(($(NIGHT) * 12 + 11)))" ;; \
+	fuzz) set -- SECONDS=300 ;; \
+	*) set -- ;; \
+	esac; \
+	$(PHASE) $$part $(MAKE) $$part "$$@" || failed+=" $$part"; done; \
+	[[ -z $$failed ]] || { echo "make: failed:$$failed" >&2; exit 1; }
+
+advisories: ## Known vulnerabilities of the dependencies; fails without their database
+	@tests/fleet/install.sh
+	@FAILOVERD_REQUIRE_ADVISORIES=1 tests/deny.sh
 
 histories: ## Random histories of declared services on each shape: EACH=100, on from FROM=0, for SHAPE=cold/2 only
 	@SIM_HISTORIES=$(or $(EACH),100) SIM_FROM=$(or $(FROM),0) SIM_SHAPE=$(SHAPE) \
-	$(LINTED) cargo test $(CARGO_FLAGS) --quiet --lib -- --nocapture random_histories_are_right_or_known
+	cargo test $(CARGO_FLAGS) --quiet --lib -- --nocapture random_histories_are_right_or_known
 
 # It builds the kernel alone, which spares the dependencies of the other crates.
-sim: ## Seeds of faults against the real engine in virtual time: SEEDS=10000, on from FROM=0, or one with its trace: SEED=17
+SIM_TEST := $(HUGE_PAGES) cargo test --locked --profile sim --package failoverd-kernel
+
+sim: ## Seeds of faults against the real engine, and the tests of that simulator: SEEDS=10000, on from FROM=0, or SEED=17
 	@$(if $(SEED),SIM_SEED=$(SEED) SIM_LINES=$(or $(LINES),400),SIM_SEEDS=$(or $(SEEDS),10000) SIM_FROM=$(or $(FROM),0)) \
-	SIM_FULL=1 $(HUGE_PAGES) $(LINTED) cargo test --locked --profile sim --package failoverd-kernel --features sabotage \
-	--test sim -- --nocapture $(if $(SEED),seeds_hold)
+	SIM_FULL=1 $(SIM_TEST) --test sim -- --nocapture --include-ignored $(if $(SEED),seeds_hold)
+	@$(if $(SEED),true,$(SIM_TEST) --test model --test engine -- --ignored)
 
 mutants: ## Breaks the changed lines of the kernel and the store: does a test notice? BASE=HEAD~3, or FILES="src/kernel/detect"
 	@tests/mutants/run.sh $(FILES)
@@ -113,14 +130,14 @@ mutants: ## Breaks the changed lines of the kernel and the store: does a test no
 faults: THREADS := $$((4 * $$(nproc)))
 faults: check-long-requirements ## The fault matrix on real processes (tests/faults/README.md), with all that CI leaves out (as root)
 	@tests/fleet/install.sh faults
-	@names=$$(sed -nE 's/^\| [0-9].* \| `(\w+)` \|$$/\1/p' tests/faults/README.md | paste -sd '|'); \
+	@$(UMASK); names=$$(sed -nE 's/^\| [0-9].* \| `(\w+)` \|$$/\1/p' tests/faults/README.md | paste -sd '|'); \
 	$(NEXTEST) --test-threads $(THREADS) --run-ignored all -E "test(/::($$names)$$/)"
 
 lint: ## Format check, script linters and clippy
 	@cargo fmt --all --check
 	@tests/fleet/install.sh
 	@tests/lint/run.sh
-	@cargo clippy $(CARGO_FLAGS) --all-targets -- -D warnings
+	@cargo clippy $(CARGO_FLAGS) $(ALL_TARGETS) -- -D warnings
 
 packages: ## The Debian package, the archive, the image and the chart, in target/dist-files; each is tried (as root)
 	@tests/fleet/install.sh packages
@@ -161,10 +178,10 @@ bench-runtime: ## CPU and memory of probes, and 10,000 services, each with its a
 	@tests/fleet/install.sh benches
 	@cargo bench --locked --bench daemon -- runtime
 
-# It measures the binary of the `make build` that it times, so the benchmark itself is built like the tests, as in CI.
+# It measures the binary of the `make build` that it times, so the benchmark itself is built like the tests.
 bench-cost: ## The same table with the times of `make demo`, `make test` and `make build` from nothing (as root). PARTS="build size"
 	@tests/fleet/install.sh benches
-	@CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false $(LINTED) cargo test $(CARGO_FLAGS) --bench daemon -- $(or $(PARTS),test build runtime)
+	@cargo test $(CARGO_FLAGS) --bench daemon -- $(or $(PARTS),test build runtime)
 
 clean: ## Remove what was built (not the caches in ~/.cache/failoverd)
 	@cargo clean

@@ -13,14 +13,14 @@ use anyhow::{Context, Result, ensure};
 
 use crate::detection::cores::cpu_time;
 use crate::detection::cost::format_micros;
-use crate::fleet::child::{Proc, command, unprivileged_ids};
-use crate::fleet::servers::mysql::{self, Mysql, Product};
-use crate::fleet::servers::postgres::{PASSWORD, PgOptions, Postgres, StandbyOptions, chown_to_postgres};
-use crate::fleet::servers::redis::{Redis, RedisOptions};
-use crate::fleet::two_way::agent::secret_reference;
-use crate::fleet::{START_TIMEOUT, port, scratch_dir};
 use crate::support::harness::Harness;
 use crate::support::stats::{ResultsTable, format_goal, format_ratio};
+use fleet::child::{Proc, command, unprivileged_ids};
+use fleet::servers::mysql::{self, Mysql, Product};
+use fleet::servers::postgres::{PASSWORD, PgOptions, Postgres, StandbyOptions, chown_to_postgres};
+use fleet::servers::redis::{Redis, RedisOptions};
+use fleet::two_way::agent::secret_reference;
+use fleet::{START_TIMEOUT, port, scratch_dir};
 
 const PROBES: u32 = 100;
 /// The rate of that many probes.

@@ -11,13 +11,13 @@ use kernel::Command;
 use kernel::model::{RunResult, ScenarioName};
 use tempfile::TempDir;
 
-use crate::fleet::child::{Proc, command};
-use crate::fleet::kube::Kube;
-use crate::fleet::process::{Failoverd, RunningProcess};
-use crate::fleet::world::World;
-use crate::fleet::{port, scratch_dir};
 use crate::support::harness;
 use crate::support::stats::{ResultsTable, Series, format_goal, format_ms, format_ratio};
+use fleet::child::{Proc, command};
+use fleet::kube::Kube;
+use fleet::process::{Failoverd, RunningProcess};
+use fleet::world::World;
+use fleet::{port, scratch_dir};
 
 /// Maximum time until the daemon is ready, in milliseconds.
 const MAX_READY_MS: f64 = 150.0;

@@ -8,9 +8,6 @@
 
 #![allow(clippy::disallowed_methods, reason = "fixtures write to their own Kubernetes cluster without a permit")]
 
-#[path = "../tests/fleet/mod.rs"]
-mod fleet;
-
 mod campaign;
 mod databases;
 mod declared;

@@ -10,15 +10,15 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use rustix::process::Signal;
 
-use crate::fleet::eventually;
-use crate::fleet::servers::patroni::{Cluster, Version};
-use crate::fleet::servers::postgres::query;
-use crate::fleet::two_way::database::Fault;
-use crate::fleet::two_way::pairs::PostgresPair;
-use crate::fleet::two_way::writers::{self, Writers};
-use crate::fleet::two_way::{Outage, PROBE_TIMEOUT, TIMEOUT, Testbed};
 use crate::support::harness;
 use crate::support::stats::{ResultsTable, Series, format_goal, format_ms};
+use fleet::eventually;
+use fleet::servers::patroni::{Cluster, Version};
+use fleet::servers::postgres::query;
+use fleet::two_way::database::Fault;
+use fleet::two_way::pairs::PostgresPair;
+use fleet::two_way::writers::{self, Writers};
+use fleet::two_way::{Outage, PROBE_TIMEOUT, TIMEOUT, Testbed};
 
 const TARGET_MS: f64 = 1000.0;
 /// Each takes a new cluster, and its `ttl` of 20 s, which is the least that Patroni allows.

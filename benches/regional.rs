@@ -16,14 +16,14 @@ use kernel::report::view::{RunView, StepView};
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::fleet::child::{Proc, command};
-use crate::fleet::kube::{BACKUP_CONTEXT, Kube};
-use crate::fleet::process::Failoverd;
-use crate::fleet::world::{BACKUP, BACKUP_TARGET, RECORD_NAME, REPLICAS, TARGET_ZONE, World};
-use crate::fleet::{http_client, scratch_dir, venv_bin};
 use crate::support::endpoint::Endpoint;
 use crate::support::harness::binary;
 use crate::support::stats::{ResultsTable, Series, format_goal, format_ms, format_ratio, now_micros};
+use fleet::child::{Proc, command};
+use fleet::kube::{BACKUP_CONTEXT, Kube};
+use fleet::process::Failoverd;
+use fleet::world::{BACKUP, BACKUP_TARGET, RECORD_NAME, REPLICAS, TARGET_ZONE, World};
+use fleet::{http_client, scratch_dir, venv_bin};
 
 /// Maximum overhead, as a fraction of the critical path.
 const MAX_OVERHEAD_RATIO: f64 = 0.02;
@@ -46,14 +46,11 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Runs the benchmark and prints its results.
 pub async fn bench(rounds: usize) -> Result<()> {
-    let mut environment = Environment::start().await?;
     let [mut path, mut runs, mut outage, mut sequential, mut parallel, mut cli_startups] =
         std::array::from_fn::<Series, 6, _>(|_| Series::default());
     for round in 0..rounds {
-        environment.reset().await?;
-        path.push(environment.time_bare_program().await?);
-        environment.reset().await?;
-        let (run, from_kill) = environment.time_failoverd(round).await?;
+        path.push(Environment::start().await?.time_bare_program().await?);
+        let (run, from_kill) = Environment::start().await?.time_failoverd().await?;
         runs.push(run);
         outage.push(from_kill);
         cli_startups.push(time_cli_startup().await?);
@@ -61,8 +58,7 @@ pub async fn bench(rounds: usize) -> Result<()> {
         // suffice.
         let script = [("sequential", &mut sequential), ("parallel", &mut parallel)].into_iter().nth(round % 2);
         if let Some((variant, series)) = script.filter(|_| round < SCRIPT_ROUNDS) {
-            environment.reset().await?;
-            series.push(environment.time_script(variant).await?);
+            series.push(Environment::start().await?.time_script(variant).await?);
         }
     }
     let title = format!("regional: the playbook's failover, time scaled 20:1, {rounds} rounds");
@@ -106,7 +102,7 @@ pub async fn bench(rounds: usize) -> Result<()> {
     Ok(())
 }
 
-/// Both regions and the other services that the runbook calls.
+/// Both regions and the other services that the runbook calls. They serve for one failover.
 struct Environment {
     world: World,
     status_page: Endpoint,
@@ -117,8 +113,9 @@ struct Environment {
 impl Environment {
     async fn start() -> Result<Self> {
         // `kubectl` needs more of the API than the test double has.
-        let mut world = World::start(Kube::real().await?).await?;
-        world.save_snapshot().await?;
+        let world = World::start(Kube::real().await?).await?;
+        world.kube.set_ready_delay(POD_READY_DELAY);
+        world.inbox().await?;
         world.moto.set_delay("rds_promote", PROMOTION_DELAY).await?;
         world.moto.set_delay("route53_insync", INSYNC_DELAY).await?;
         let waiters = scratch_dir("waiters")?;
@@ -132,14 +129,6 @@ impl Environment {
         Ok(Self { world, status_page: Endpoint::start().await?, waiters })
     }
 
-    async fn reset(&mut self) -> Result<()> {
-        self.world.kube.set_ready_delay(Duration::ZERO);
-        self.world.reset().await?;
-        self.world.kube.set_ready_delay(POD_READY_DELAY);
-        self.status_page.take_arrivals();
-        Ok(())
-    }
-
     fn env(&self) -> Vec<(String, String)> {
         let mut env = self.world.env();
         env.push(("STATUS_PAGE".into(), self.status_page.url(0)));
@@ -148,11 +137,10 @@ impl Environment {
 
     /// Times a failover by a new daemon, because one that acts once in years has no warm caches. Returns the
     /// milliseconds of the run, and those from the kill to its end.
-    async fn time_failoverd(&mut self, round: usize) -> Result<(f64, f64)> {
-        let state = format!("sqlite:{}", self.world.dir().join(format!("state-{round}.db")).display());
+    async fn time_failoverd(&mut self) -> Result<(f64, f64)> {
         let config = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/regional.toml");
         let daemon = Failoverd::new(binary()).args(["run", "--config", config]).envs(self.env());
-        let mut daemon = daemon.env("FAILOVERD__DAEMON__STATE", state).start()?;
+        let mut daemon = daemon.start()?;
         let client = Client::new(&self.world.socket())?;
         daemon
             .wait_ready(TIMEOUT, "failoverd to see everything up", async || {

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-use crate::fleet::servers::postgres::query;
-use crate::fleet::two_way::Testbed;
-use crate::fleet::two_way::database::{Database, Fault, Location};
-use crate::fleet::two_way::pairs::PostgresPair;
 use crate::support::harness;
 use crate::support::stats::{ResultsTable, format_goal, format_ratio};
+use fleet::servers::postgres::query;
+use fleet::two_way::Testbed;
+use fleet::two_way::database::{Database, Fault, Location};
+use fleet::two_way::pairs::PostgresPair;
 
 /// Each connection of a probe is replaced once in this time.
 const WINDOW: Duration = Duration::from_secs(20);

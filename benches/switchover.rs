@@ -10,18 +10,18 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
 
-use crate::fleet::child::{command, run};
-use crate::fleet::servers::mysql::Product;
-use crate::fleet::servers::patroni::{Cluster, Member, Version};
-use crate::fleet::servers::postgres::query;
-use crate::fleet::two_way::database::Database;
-use crate::fleet::two_way::mysql::MysqlPair;
-use crate::fleet::two_way::pairs::{PostgresPair, RedisPair};
-use crate::fleet::two_way::writers::{self, Writers, longest_pause};
-use crate::fleet::two_way::{TIMEOUT, Testbed, local_urls, public_urls, set_distance};
-use crate::fleet::wait_until;
 use crate::support::harness;
 use crate::support::stats::{ResultsTable, Series, format_goal, format_ms};
+use fleet::child::{command, run};
+use fleet::servers::mysql::Product;
+use fleet::servers::patroni::{Cluster, Member, Version};
+use fleet::servers::postgres::query;
+use fleet::two_way::database::Database;
+use fleet::two_way::mysql::MysqlPair;
+use fleet::two_way::pairs::{PostgresPair, RedisPair};
+use fleet::two_way::writers::{self, Writers, longest_pause};
+use fleet::two_way::{TIMEOUT, Testbed, local_urls, public_urls, set_distance};
+use fleet::wait_until;
 
 /// The round trips between the daemon or the script and the regions, and between those, in milliseconds.
 const DISTANCES: [u64; 3] = [0, 80, 150];

@@ -15,9 +15,9 @@ use kernel::model::{
 use tokio::net::TcpListener;
 
 use crate::detection::cores::cpu_time;
-use crate::fleet::scratch_dir;
 use crate::support::harness::Harness;
 use crate::support::stats::{ResultsTable, format_goal, format_ms, format_ratio};
+use fleet::scratch_dir;
 
 const RECORDS: u64 = 1_000_000;
 /// Number of records for each incident.

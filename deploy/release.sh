@@ -33,7 +33,7 @@ cp -r README.md LICENSE config/failoverd.toml systemd "$out/$name/"
 
 # It writes beside each manifest.
 list="$name.cdx"
-trap 'rm -f "$list.json" src/*/"$list.json"' EXIT
+trap 'rm -f "$list.json" {src,tests}/*/"$list.json"' EXIT
 cargo cyclonedx --quiet --format json --target "$platform" --override-filename "$list"
 # Where it was built is nobody's matter.
 sed -i "s|path+file://$PWD|path+file://|g" "$list.json"

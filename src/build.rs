@@ -1,4 +1,5 @@
 //! Gives an optimized build its commit, and the linker flags that make it smaller where the system supports them.
+//! Gives any other build the crash points that the tests need.
 //!
 //! `cargo install` ignores a project's cargo configuration, but runs this script.
 
@@ -11,9 +12,14 @@ const LINKER_FLAGS: [&str; 2] = ["-Wl,-z,pack-relative-relocs", "-Wl,--icf=all"]
 
 fn main() {
     println!("cargo::rerun-if-changed=src/build.rs");
+    let is_optimized = env::var("PROFILE").map_or(true, |profile| profile == "release");
+    println!("cargo::rustc-check-cfg=cfg(crash_points)");
+    if !is_optimized || env::var_os("CARGO_FEATURE_CRASH_POINTS").is_some() {
+        println!("cargo::rustc-cfg=crash_points");
+    }
     let mut version = env!("CARGO_PKG_VERSION").to_owned();
     // Other builds go without the commit, or each commit would compile the crate again.
-    if env::var("PROFILE").is_ok_and(|profile| profile == "release") {
+    if is_optimized {
         if let Some(commit) = commit() {
             version += &format!(" ({commit})");
         }

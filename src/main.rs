@@ -57,7 +57,7 @@ enum Mode<'a> {
 
 /// Runs the daemon or witness on two worker threads: one for the event loop, one for tasks that must not wait for it.
 fn run(global: &Global, mode: Mode<'_>) -> Result<(), Failure> {
-    #[cfg(feature = "crash-points")]
+    #[cfg(crash_points)]
     if let Ok(name) = std::env::var("FAILOVERD_BREAKS_RULE") {
         kernel::model::sabotage::cause_in_process(&name)
             .map_err(|error| Failure::new(Exit::Usage, "usage", format!("FAILOVERD_BREAKS_RULE: {error}")))?;

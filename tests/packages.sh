@@ -28,7 +28,7 @@ try() {
   printf 'packages: %s: works (%d s)\n' "$name" "$((SECONDS - begun))"
 }
 
-cargo package --workspace --no-verify --allow-dirty --quiet
+cargo package --workspace --exclude failoverd-fleet --no-verify --allow-dirty --quiet
 for package in "$CARGO_TARGET_DIR"/package/*.crate; do tar -C "$here" -xzf "$package"; done
 version="$(cargo pkgid failoverd | sed 's/.*[#@]//')"
 # The registry does not have these versions of the kernel and the providers yet.

@@ -12,13 +12,13 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use crate::detection::SummaryRow;
-use crate::fleet::partitions::checker::{Detection, Report, check_history};
-use crate::fleet::partitions::helper;
-use crate::fleet::partitions::helper::HelperLauncher;
-use crate::fleet::partitions::schedule::{Rng, random_episode};
-use crate::fleet::partitions::testbed::Testbed;
 use crate::support::harness::binary;
 use crate::support::stats::now_micros;
+use fleet::partitions::checker::{Detection, Report, check_history};
+use fleet::partitions::helper;
+use fleet::partitions::helper::HelperLauncher;
+use fleet::partitions::schedule::{Rng, random_episode};
+use fleet::partitions::testbed::Testbed;
 
 /// The argument that runs this program as a client or a server of the campaign.
 pub const PARTICIPANT_FLAG: &str = "--part-of-the-campaign";

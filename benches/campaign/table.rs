@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use kernel::model::Health;
 
-use crate::fleet::partitions::checker::{Detection, Report};
-use crate::fleet::partitions::history::{Budget, History};
 use crate::support::stats::{ResultsTable, Series, format_goal};
+use fleet::partitions::checker::{Detection, Report};
+use fleet::partitions::history::{Budget, History};
 
 use super::MARGIN;
 

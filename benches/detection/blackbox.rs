@@ -11,8 +11,8 @@ use tempfile::TempDir;
 
 use super::cores::{Core, pinned};
 use super::counting_server::CountingServer;
-use crate::fleet::child::Proc;
-use crate::fleet::{START_TIMEOUT, port, scratch_dir};
+use fleet::child::Proc;
+use fleet::{START_TIMEOUT, port, scratch_dir};
 
 /// The argument that runs this program as the scraper, in place of Prometheus.
 pub const FLAG: &str = "--scrape";
@@ -84,7 +84,7 @@ pub fn scrape(arguments: &[String]) -> ExitCode {
     };
     runtime.block_on(async {
         // Building this client installs the TLS provider, which every other client needs.
-        drop(crate::fleet::http_client());
+        drop(fleet::http_client());
         let Ok(client) = reqwest::Client::builder().no_proxy().build() else { return };
         let (period, successes) = (Duration::from_secs(LANES.into()) / per_second, Cell::new(0));
         let lanes = (0..LANES).map(|lane| scrape_loop(&client, &url, period, lane, &successes));

@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::fleet::child::command;
+use fleet::child::command;
 
 /// The core that a process is pinned to. The prober has its own, so that other processes' cache use and wake-ups are
 /// not measured.

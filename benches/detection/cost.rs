@@ -13,9 +13,9 @@ use super::cores::{Core, cpu_time, pinned};
 use super::counting_server::CountingServer;
 use super::haproxy::Haproxy;
 use super::prober::{ProbeSet, Prober};
-use crate::fleet::child::Proc;
-use crate::fleet::scratch_dir;
 use crate::support::stats::{ResultsTable, Series, format_ratio};
+use fleet::child::Proc;
+use fleet::scratch_dir;
 
 /// The argument that runs this program as the minimal reference prober.
 pub const FLOOR_FLAG: &str = "--floor";

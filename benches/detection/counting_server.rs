@@ -12,8 +12,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
 use super::cores::{Core, pinned};
-use crate::fleet::child::Proc;
-use crate::fleet::{START_TIMEOUT, port, scratch_dir};
+use fleet::child::Proc;
+use fleet::{START_TIMEOUT, port, scratch_dir};
 
 /// The argument that runs this program as the counting server.
 pub const FLAG: &str = "--crowd";

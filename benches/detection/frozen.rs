@@ -12,9 +12,9 @@ use super::cores::{Core, pinned};
 use super::counting_server::CountingServer;
 use super::haproxy::Haproxy;
 use super::prober::{ProbeSet, Prober};
-use crate::fleet::child::Proc;
-use crate::fleet::scratch_dir;
 use crate::support::stats::{ResultsTable, format_goal};
+use fleet::child::Proc;
+use fleet::scratch_dir;
 
 /// The argument that runs this program as the reference prober, with one plain loop per target.
 pub const FLAG: &str = "--plain-loops";
@@ -112,7 +112,7 @@ pub fn run_plain_loops(ports: &[String]) -> ExitCode {
 
 async fn probe_loop(url: String, start: tokio::time::Instant) {
     // This client opens a fresh connection for each request.
-    let client = crate::fleet::http_client();
+    let client = fleet::http_client();
     let mut ticks = tokio::time::interval_at(start, Duration::from_secs(1));
     let mut failures = 0;
     loop {

@@ -10,9 +10,9 @@ use tempfile::TempDir;
 use super::cores::{Core, pinned};
 use super::counting_server::CountingServer;
 use super::prober::ProbeSet;
-use crate::fleet::child::Proc;
-use crate::fleet::{START_TIMEOUT, scratch_dir};
 use crate::support::reference::HAPROXY;
+use fleet::child::Proc;
+use fleet::{START_TIMEOUT, scratch_dir};
 
 /// A running HAProxy.
 pub struct Haproxy {

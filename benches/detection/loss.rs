@@ -12,10 +12,10 @@ use super::cores::{Core, cpu_time, raise_file_limit};
 use super::counting_server::CountingServer;
 use super::haproxy::Haproxy;
 use super::prober::{ProbeSet, Prober};
-use crate::fleet::child::{Proc, command, run};
-use crate::fleet::{START_TIMEOUT, eventually, scratch_dir};
 use crate::rounds;
 use crate::support::stats::{ResultsTable, format_goal};
+use fleet::child::{Proc, command, run};
+use fleet::{START_TIMEOUT, eventually, scratch_dir};
 
 /// The argument that runs this program as the measurement inside the namespace.
 pub const FLAG: &str = "--loss";

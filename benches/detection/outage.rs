@@ -8,13 +8,13 @@ use kernel::model::Health;
 
 use super::SummaryRow;
 use super::vote_log::{FILTER, VoteLogEntry, parse_vote_log};
-use crate::fleet::port;
 use crate::support::harness::Harness;
 use crate::support::reference::{DownReports, Reference, Timing};
 use crate::support::stats::{
     ResultsTable, Series, format_goal, format_ms, format_ratio, millis_between, random_duration,
 };
 use crate::support::target::Target;
+use fleet::port;
 
 const INTERVAL: Duration = Duration::from_millis(200);
 const FAST: Duration = Duration::from_millis(20);

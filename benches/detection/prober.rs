@@ -8,9 +8,9 @@ use tempfile::TempDir;
 use super::cores::{Core, TASKSET, taskset_args};
 use super::counting_server::CountingServer;
 use super::vote_log::{VOTE_LOG_ENV, parse_vote_log};
-use crate::fleet::process::{Failoverd, RunningProcess};
-use crate::fleet::scratch_dir;
 use crate::support::harness;
+use fleet::process::{Failoverd, RunningProcess};
+use fleet::scratch_dir;
 
 /// The number and settings of the probes.
 #[derive(Clone, Copy, Debug)]

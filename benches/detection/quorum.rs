@@ -5,9 +5,9 @@ use anyhow::Result;
 use super::SummaryRow;
 use super::sentinel::Sentinels;
 use super::vantages::Vantages;
-use crate::fleet::port;
 use crate::support::stats::{ResultsTable, Series, format_goal, format_ms, millis_between, random_duration};
 use crate::support::target::Target;
+use fleet::port;
 use std::time::Duration;
 
 /// Maximum ratio of the verdict's latency to that of the deciding vote.

@@ -11,9 +11,9 @@ use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
-use crate::fleet::child::{Proc, command};
-use crate::fleet::{START_TIMEOUT, eventually, port, scratch_dir};
 use crate::support::stats::now_micros;
+use fleet::child::{Proc, command};
+use fleet::{START_TIMEOUT, eventually, port, scratch_dir};
 
 const SENTINEL: &str = "/usr/bin/redis-sentinel";
 const SENTINELS: usize = 3;

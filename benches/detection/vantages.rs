@@ -9,9 +9,9 @@ use kernel::model::Health;
 use tempfile::TempDir;
 
 use super::vote_log::{VOTE_LOG_ENV, parse_vote_log};
-use crate::fleet::process::{Failoverd, RunningProcess};
-use crate::fleet::{START_TIMEOUT, eventually, port, scratch_dir};
 use crate::support::harness;
+use fleet::process::{Failoverd, RunningProcess};
+use fleet::{START_TIMEOUT, eventually, port, scratch_dir};
 
 /// The name and failure domain of each vantage. The first is the daemon.
 const VANTAGES: [(&str, &str); 3] = [("bench", "us-west-2"), ("eu", "eu-central-1"), ("ap", "ap-east-1")];

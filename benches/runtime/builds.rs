@@ -59,8 +59,6 @@ fn time_make(target: &str, when: &str, max_minutes: f64, target_dir: &Path) -> R
     let (started, cpu_before) = (Instant::now(), children_cpu_seconds()?);
     let mut make = Command::new("make");
     make.arg(target).current_dir(env!("CARGO_MANIFEST_DIR")).env("CARGO_TARGET_DIR", target_dir);
-    // `make bench-cost` compiles this program with clippy, which `make demo` and `make build` do not use.
-    make.env_remove("RUSTC_WORKSPACE_WRAPPER");
     let status = make.status().context("cannot run make")?;
     let (minutes, cpu_minutes) =
         (started.elapsed().as_secs_f64() / 60.0, (children_cpu_seconds()? - cpu_before) / 60.0);

@@ -16,11 +16,11 @@ use crate::detection::blackbox::Blackbox;
 use crate::detection::cores::{Core, TASKSET, cpu_time, taskset_args};
 use crate::detection::cost::format_micros;
 use crate::detection::haproxy::Haproxy;
-use crate::fleet::process::Failoverd;
-use crate::fleet::servers::dns::Dns;
-use crate::fleet::{START_TIMEOUT, eventually, http_client, port, scratch_dir};
 use crate::support::harness;
 use crate::support::stats::{ResultsTable, format_ratio};
+use fleet::process::Failoverd;
+use fleet::servers::dns::Dns;
+use fleet::{START_TIMEOUT, eventually, http_client, port, scratch_dir};
 
 const PROBES: u64 = 100;
 const PER_SECOND: u64 = 1000;

@@ -17,11 +17,11 @@ use tokio::task::JoinHandle;
 use crate::detection::SummaryRow;
 use crate::detection::cores::cpu_time;
 use crate::detection::counting_server::CountingServer;
-use crate::fleet::process::{Failoverd, RunningProcess};
-use crate::fleet::{http_client, port, scratch_dir};
 use crate::support::harness;
 use crate::support::memory::MB;
 use crate::support::stats::{ResultsTable, format_ratio};
+use fleet::process::{Failoverd, RunningProcess};
+use fleet::{http_client, port, scratch_dir};
 
 /// Ten times the services may cost this many times as much.
 const MAX_RATIO: f64 = 12.0;

@@ -13,8 +13,8 @@ use kernel::report::view::StatusView;
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
 
-use crate::fleet::process::{Failoverd, RunningProcess};
-use crate::fleet::{port, scratch_dir};
+use fleet::process::{Failoverd, RunningProcess};
+use fleet::{port, scratch_dir};
 
 static BUILT_BINARY: OnceLock<PathBuf> = OnceLock::new();
 
@@ -92,7 +92,7 @@ impl Harness {
 
 /// Returns the number of probe attempts that have succeeded, from the metrics at `address`.
 pub async fn successful_probes(address: &str) -> Result<u64> {
-    let text = crate::fleet::http_client().get(format!("http://{address}/metrics")).send().await?.text().await?;
+    let text = fleet::http_client().get(format!("http://{address}/metrics")).send().await?.text().await?;
     let attempts = text.lines().filter(|line| line.starts_with("failoverd_probe_attempts_total"));
     Ok(attempts.filter_map(|line| line.split_once("result=\"up\"} ")?.1.parse::<u64>().ok()).sum())
 }

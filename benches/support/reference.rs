@@ -11,9 +11,9 @@ use tempfile::TempDir;
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::task::JoinHandle;
 
-use crate::fleet::child::{Proc, command};
-use crate::fleet::{START_TIMEOUT, eventually, scratch_dir};
 use crate::support::stats::now_micros;
+use fleet::child::{Proc, command};
+use fleet::{START_TIMEOUT, eventually, scratch_dir};
 
 /// The path of HAProxy on Debian.
 pub const HAPROXY: &str = "/usr/sbin/haproxy";

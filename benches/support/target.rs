@@ -8,9 +8,9 @@ use anyhow::{Context, Result};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::fleet::child::{Proc, command};
-use crate::fleet::{START_TIMEOUT, scratch_dir};
 use crate::support::stats::now_micros;
+use fleet::child::{Proc, command};
+use fleet::{START_TIMEOUT, scratch_dir};
 
 /// The argument that runs this program as a target.
 pub const FLAG: &str = "--target";

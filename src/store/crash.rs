@@ -1,8 +1,8 @@
 //! Crash points: places where a test can kill the daemon as abruptly as `kill -9`.
 //!
-//! With the cargo feature `crash-points` and `FAILOVERD_CRASH_AT="NAME:N"` in the environment, the process kills itself
-//! the `N`-th time it reaches the point `NAME` (`N` defaults to 1). `stop@NAME:N` freezes it there instead, like
-//! `kill -STOP`. Without the feature a point is a no-op, and its name is not even formatted.
+//! With `FAILOVERD_CRASH_AT="NAME:N"` in the environment, a debug build kills itself the `N`-th time it reaches the
+//! point `NAME` (`N` defaults to 1). `stop@NAME:N` freezes it there instead, like `kill -STOP`. In an optimized build
+//! without the cargo feature `crash-points`, a point is a no-op, and its name is not even formatted.
 //!
 //! The journal has `before:KIND` and `after:KIND` for every record (`KIND` as in the record's JSON, for example
 //! `before:step_intent:2`), and `append:I:before` and `append:I:after` for the process's `I`-th append
@@ -10,12 +10,12 @@
 //! lies between each permit and its call.
 
 /// Environment variable that overrides the journal schema version that this process advertises, to simulate a newer
-/// `failoverd` next to a current one. Requires the `crash-points` feature.
+/// `failoverd` next to a current one. Only a build with crash points reads it.
 pub const SCHEMA: &str = "FAILOVERD_PLAYS_JOURNAL_SCHEMA";
 
 /// Returns the journal schema version that this process supports.
 pub fn journal_schema(supported: u32) -> u32 {
-    let overridden = cfg!(feature = "crash-points").then(|| std::env::var(SCHEMA).ok()?.parse().ok()).flatten();
+    let overridden = cfg!(crash_points).then(|| std::env::var(SCHEMA).ok()?.parse().ok()).flatten();
     overridden.unwrap_or(supported)
 }
 
@@ -23,17 +23,17 @@ pub fn journal_schema(supported: u32) -> u32 {
 pub const VARIABLE: &str = "FAILOVERD_CRASH_AT";
 
 /// Kills the process if the environment selects this crash point.
-#[cfg(not(feature = "crash-points"))]
+#[cfg(not(crash_points))]
 #[inline(always)]
 pub fn point(_name: std::fmt::Arguments<'_>) {}
 
 /// Kills the process if the environment selects this crash point.
-#[cfg(feature = "crash-points")]
+#[cfg(crash_points)]
 pub fn point(name: std::fmt::Arguments<'_>) {
     armed::point(&name.to_string());
 }
 
-#[cfg(feature = "crash-points")]
+#[cfg(crash_points)]
 mod armed {
     use std::sync::OnceLock;
     use std::sync::atomic::{AtomicU64, Ordering};

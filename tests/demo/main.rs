@@ -2,10 +2,6 @@
 //!
 //! Clients write all the time. The testbed checks each step from outside, and the last line gives the result.
 
-#![allow(clippy::disallowed_methods, reason = "fixtures write to their own Kubernetes cluster without a permit")]
-
-#[path = "../fleet/mod.rs"]
-mod fleet;
 mod region;
 
 use std::path::{Path, PathBuf};
@@ -65,9 +61,9 @@ async fn demo() -> Result<()> {
     let binary = daemon_binary()?;
     let database = Box::new(PostgresPair::start(&binary).await?);
     let mut testbed = Testbed::start_with(binary, database, records, extra).await?;
-    testbed.moto.create_inbox(REGIONS[1], TOPIC).await?;
+    testbed.regions.moto.create_inbox(REGIONS[1], TOPIC).await?;
     println!("demo: ready after {:.1?}. This is all that failoverd knows of the service:\n", started.elapsed());
-    println!("{}", testbed.declaration);
+    println!("{}", testbed.regions.layout.declaration);
     show(&testbed, "services").await?;
 
     let mut rounds = Vec::new();
@@ -75,7 +71,7 @@ async fn demo() -> Result<()> {
         (Fault::Kill, "kill -9 of its database and its agent"),
         (Fault::Partition, "it is cut off, and clients inside keep writing"),
     ] {
-        let (lost, other) = (REGIONS[testbed.active], REGIONS[1 - testbed.active]);
+        let (lost, other) = (REGIONS[testbed.regions.active], REGIONS[1 - testbed.regions.active]);
         println!("demo: {lost} is lost: {description}");
         let on_failover = |time: Duration| println!("demo: {other} has taken over after {time:.1?}; {lost} returns");
         let round = testbed.lose_active_region(fault, on_failover).await?;
@@ -86,14 +82,14 @@ async fn demo() -> Result<()> {
     show(&testbed, "runs").await?;
     // The topic and the queue exist. This only reconnects to them.
     testbed
+        .regions
         .moto
         .create_inbox(REGIONS[1], TOPIC)
         .await?
         .wait_for(TIMEOUT, REGIONS[0])
         .await
         .context("nobody was paged")?;
-    let exit_status = testbed.daemon.terminate(TIMEOUT).await?;
-    ensure!(exit_status.success(), "failoverd ended with {exit_status}:\n{}", testbed.daemon.stderr());
+    testbed.daemon.shut_down().await?;
 
     let stranded: usize = rounds.iter().map(|round| round.lost + round.isolated).sum();
     let total = rounds[1].acknowledged + rounds[1].isolated;

@@ -2,8 +2,8 @@
 
 use anyhow::{Context, Result, ensure};
 
-use crate::fleet::two_way::database::REGIONS;
-use crate::fleet::two_way::{Layout, route53_part};
+use fleet::two_way::database::REGIONS;
+use fleet::two_way::{Layout, route53_part};
 
 /// Names of the first services. The rest are numbered.
 const NAMES: &[&str] =

@@ -80,6 +80,8 @@ fn ignored_tests_have_a_row_and_an_unignored_sibling() {
         }
         let (path, marks) = (path.display(), lines.iter().filter(|line| line.trim() == IGNORE_ATTRIBUTE).count());
         assert_eq!(marks, marked, "{path}: a test with the mark has no row in tests/faults/README.md");
-        assert!(marks == 0 || unmarked > 0, "{path}: CI runs none of its rows");
+        // CI plays every runbook in virtual time, and only two of them on servers.
+        let is_runbook = path.to_string().contains("/it/runbooks/");
+        assert!(marks == 0 || unmarked > 0 || is_runbook, "{path}: CI runs none of its rows");
     }
 }

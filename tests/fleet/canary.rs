@@ -2,7 +2,7 @@
 //! output: stdout, logs, state, recordings, histories or outgoing messages (except where the secret belongs, such as a
 //! header).
 //!
-//! A process's output is scanned when the process exits, and its files when its `World` is dropped, so any test that
+//! A process's output is scanned when the process exits, and its files when its `Regions` or `World` is dropped, so any test that
 //! leaks a secret fails.
 
 use std::path::{Path, PathBuf};
@@ -38,6 +38,16 @@ pub fn assert_no_secret(source: &str, bytes: &[u8]) {
 pub fn assert_no_secret_in_dir(directory: &Path) {
     for path in list_files(directory) {
         assert_no_secret(&path.display().to_string(), &std::fs::read(&path).unwrap_or_default());
+    }
+}
+
+/// Panics if a journal, history or recording contains a secret: any file under an entry of `directory` whose name begins
+/// with `state`.
+pub fn assert_no_secret_in_state(directory: &Path) {
+    for path in list_files(directory) {
+        if path.strip_prefix(directory).is_ok_and(|relative| relative.to_string_lossy().starts_with("state")) {
+            assert_no_secret(&path.display().to_string(), &std::fs::read(&path).unwrap_or_default());
+        }
     }
 }
 

@@ -187,7 +187,7 @@ pub(super) fn tail(log: &Path) -> String {
     format!("last lines of {}:\n{}", log.display(), last_lines(&read_lossy(log), 60))
 }
 
-pub(super) fn last_lines(text: &str, count: usize) -> String {
+pub fn last_lines(text: &str, count: usize) -> String {
     text.lines().skip(text.lines().count().saturating_sub(count)).flat_map(|line| [line, "\n"]).collect()
 }
 

@@ -100,7 +100,7 @@ impl AckedWrites {
 }
 
 /// Returns those of `ids` that are missing on `server`.
-pub async fn missing_ids(server: &Postgres, ids: impl Iterator<Item = i64>) -> Result<Vec<i64>> {
+async fn missing_ids(server: &Postgres, ids: impl Iterator<Item = i64>) -> Result<Vec<i64>> {
     let rows = server.sql("SELECT id FROM writes").await?;
     let stored: BTreeSet<i64> = rows
         .into_iter()

@@ -1,5 +1,4 @@
-//! A two-region environment of real servers that matches `config/examples/demo.toml`. The durability tests
-//! and the benches start it, break it, and inspect the result.
+//! Two regions of real servers for the hand-written plan of `config/examples/demo.toml`, which fails over once.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,7 +9,6 @@ use tempfile::TempDir;
 use super::aws::api::Inbox;
 use super::aws::moto::Moto;
 use super::kube::Kube;
-use super::process::Failoverd;
 use super::servers::http_app::{HttpApp, LocalApp};
 use super::servers::postgres::{PgOptions, Postgres, StandbyOptions};
 use super::servers::redis::{Redis, RedisOptions};
@@ -75,54 +73,6 @@ impl World {
         })
     }
 
-    /// Saves the snapshots that [`World::reset`] restores.
-    pub async fn save_snapshot(&mut self) -> Result<()> {
-        // After a clean shutdown of the primary, its standby has all writes.
-        self.primary.db.stop().await?;
-        self.backup.db.stop().await?;
-        tokio::try_join!(self.primary.db.save_snapshot(), self.backup.db.save_snapshot())?;
-        self.restart_databases().await
-    }
-
-    /// Restores the state saved by [`World::save_snapshot`]. Much faster than a new start.
-    pub async fn reset(&mut self) -> Result<()> {
-        self.moto.clear_faults().await?;
-        let caches = async {
-            self.primary.cache.restart().await?;
-            self.backup.cache.restart().await?;
-            self.backup.cache.wait_online().await?;
-            seed_cache(&self.primary.cache, &self.backup.cache).await
-        };
-        let databases = async { tokio::try_join!(self.primary.db.restore(), self.backup.db.restore()) };
-        tokio::try_join!(databases, caches, self.primary.app.restart(), self.backup.app.heal())?;
-        self.primary.db.wait_streaming("west", "sync").await?;
-        self.reset_apis().await
-    }
-
-    async fn restart_databases(&mut self) -> Result<()> {
-        tokio::try_join!(self.primary.db.restart(), self.backup.db.restart())?;
-        self.primary.db.wait_streaming("west", "sync").await
-    }
-
-    async fn reset_apis(&self) -> Result<()> {
-        self.kube.delete("shop", "api").await?;
-        self.kube.create_deployment("shop", "api", REPLICAS.0).await?;
-        self.kube.wait_ready("shop", "api", REPLICAS.0, Duration::from_secs(60)).await?;
-        // An instance that is still a replica needs no reset.
-        if self.moto.wait_for_db_status(BACKUP, "shop-replica", "available").await?.source.is_none() {
-            let delete_params = [("DBInstanceIdentifier", "shop-replica"), ("SkipFinalSnapshot", "true")];
-            self.moto.query("rds", BACKUP, "DeleteDBInstance", &delete_params).await?;
-            self.moto.create_replica(BACKUP, "shop-replica", PRIMARY, "shop").await?;
-        }
-        self.moto.delete_records(&self.zone).await?;
-        self.moto.upsert_alias(&self.zone, RECORD_NAME, PRIMARY_TARGET, TARGET_ZONE).await?;
-        self.moto.clear_calls().await?;
-        self.inbox().await?.drain().await?;
-        self.chat.set(None);
-        self.chat.clear_requests();
-        Ok(())
-    }
-
     /// Returns the topic's inbox. Create it before the failover, since a topic does not retain messages for later
     /// subscribers.
     pub async fn inbox(&self) -> Result<Inbox<'_>> {
@@ -141,7 +91,7 @@ impl World {
 
     /// Returns the path of `demo.toml`.
     pub fn config_path() -> PathBuf {
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("config/examples/demo.toml")
+        super::repository_file("config/examples/demo.toml")
     }
 
     /// Returns the environment variables that `demo.toml` reads.
@@ -168,21 +118,11 @@ impl World {
         env
     }
 
-    /// Builds a subcommand with this environment's configuration.
-    pub fn failoverd(&self, binary: &Path, args: &[&str]) -> Failoverd {
-        Failoverd::new(binary).args(args).arg("--config").arg(Self::config_path()).envs(self.env())
-    }
-
     /// Kills all servers of the primary region with SIGKILL.
     pub fn kill_primary(&mut self) {
         self.primary.app.kill9();
         self.primary.db.kill9();
         self.primary.cache.kill9();
-    }
-
-    /// Returns true if the primary region's application has not been killed.
-    pub fn is_primary_running(&self) -> bool {
-        self.primary.app.is_running()
     }
 
     /// Compares the servers with the expected state after a failover. Queries them directly, never through failoverd.
@@ -218,29 +158,8 @@ impl World {
 
     /// Returns the current target of the alias record.
     pub async fn alias_target(&self) -> Result<String> {
-        self.alias_reader().alias_target().await
-    }
-
-    /// Returns a handle that reads the alias record without borrowing the environment.
-    pub fn alias_reader(&self) -> AliasReader {
-        AliasReader { state_url: self.moto.state_url(), zone: self.zone.clone() }
-    }
-}
-
-/// Reads the target of the alias record.
-pub struct AliasReader {
-    state_url: String,
-    zone: String,
-}
-
-impl AliasReader {
-    /// Returns the current target of the alias record.
-    pub async fn alias_target(&self) -> Result<String> {
-        let state: serde_json::Value = super::http_client().get(&self.state_url).send().await?.json().await?;
-        let records = state["route53"][&self.zone]["records"].as_array().context("the zone is gone")?;
-        let record = records.iter().find(|record| record["Name"] == format!("{RECORD_NAME}.") && record["Type"] == "A");
-        let target = record.context("the record is gone")?["AliasTarget"]["DNSName"].as_str().unwrap_or_default();
-        Ok(format!("{}.", target.trim_end_matches('.')))
+        let record = self.moto.record(&self.zone, RECORD_NAME, "A").await?.context("the record is gone")?;
+        Ok(format!("{}.", record["AliasTarget"]["DNSName"].as_str().unwrap_or_default().trim_end_matches('.')))
     }
 }
 
@@ -250,7 +169,6 @@ async fn start_databases() -> Result<(Postgres, Postgres)> {
         .standby(StandbyOptions { name: Some("west".into()), synchronous: true, ..StandbyOptions::default() })
         .await?;
     primary.wait_streaming("west", "sync").await?;
-    primary.sql("CREATE TABLE writes (id bigint PRIMARY KEY)").await?;
     Ok((primary, standby))
 }
 

@@ -9,7 +9,7 @@ seconds="${1:-60}"
 shift || true
 export RUSTC_WORKSPACE_WRAPPER="$PWD/tests/fuzz/rustc.sh"
 build="${CARGO_TARGET_DIR:-target}"
-cargo build --locked --features crash-points,fuzzing --example fuzz
+cargo build --locked --features fuzzing --example fuzz
 # The next build replaces the program; a run that takes an hour goes on with its own.
 mkdir -p "$build/fuzz/found"
 fuzz="$build/fuzz/fuzz"

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use assert_cmd::Command;
 use serde_json::{Value, json};
 
-use crate::fleet::servers::prometheus::Prometheus;
+use fleet::servers::prometheus::Prometheus;
 
 /// A configuration that fails over too eagerly: `fall = 2`, confirmed for five seconds.
 const CONFIG: &str = r#"

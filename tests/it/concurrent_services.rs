@@ -3,9 +3,10 @@
 use anyhow::{Result, ensure};
 use kernel::model::RunResult;
 
-use crate::fixture::{Daemon, DaemonFixture, WAIT_TIMEOUT};
-use crate::fleet::aws::moto::{Fault, FaultKind};
-use crate::fleet::eventually;
+use crate::fixture::DaemonFixture;
+use fleet::aws::moto::{Fault, FaultKind};
+use fleet::daemon::{Daemon, WAIT_TIMEOUT, describe_run};
+use fleet::eventually;
 
 const BILLING: &str = r#"[scenarios.billing]
 service = "billing"
@@ -37,7 +38,7 @@ async fn assert_both_fail_over(fixture: &DaemonFixture, daemon: &Daemon) -> Resu
     let done = async || {
         let runs = daemon.client.runs().await?;
         let done = runs.iter().filter(|run| run.result == Some(RunResult::Done)).count();
-        ensure!(done == 2, "{:#?}", runs.iter().map(crate::fixture::describe_run).collect::<Vec<_>>());
+        ensure!(done == 2, "{:#?}", runs.iter().map(describe_run).collect::<Vec<_>>());
         Ok(())
     };
     eventually(WAIT_TIMEOUT, "both runs to be done", done).await?;
@@ -61,8 +62,7 @@ async fn two_services_with_one_database_promote_it_once() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn temporary_throttling_delays_both_runs_but_stops_neither() -> Result<()> {
     let mut fixture = start_fixture().await?;
-    let mut daemon = fixture.start_daemon()?;
-    daemon.wait_healthy().await?;
+    let daemon = fixture.start_healthy(None).await?;
     let throttled = fixture.world.moto.inject_fault(Fault::new(FaultKind::Throttle).times(15)).await?;
     fixture.world.kill_primary();
     assert_both_fail_over(&fixture, &daemon).await?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use crate::fleet::{child, port, scratch_dir};
+use fleet::{child, port, scratch_dir};
 
 async fn run_node_test(test: &str, arguments: &[&str]) -> Result<()> {
     let dir = scratch_dir("console")?;

@@ -7,11 +7,11 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use kernel::report::view::{RunView, StatusView};
 
-use crate::fleet::eventually;
-use crate::fleet::inject::proxy::{Mode, Proxy};
-use crate::fleet::load::WriteLoad;
-use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
 use crate::operations::shop::{SOON, Shop, ShopOptions};
+use fleet::eventually;
+use fleet::inject::proxy::{Mode, Proxy};
+use fleet::load::WriteLoad;
+use fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
 
 const RPO: Duration = Duration::from_secs(2);
 /// Duration of the disturbance before the primary dies. Longer than the RPO.

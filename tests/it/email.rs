@@ -9,8 +9,8 @@ use providers::sdk::config::Limits;
 use providers::sdk::traits::AnyNotifier;
 use serde_json::{Value, json};
 
-use crate::fleet::servers::mail::{LOGIN, MailServer, REJECTED_RECIPIENT};
-use crate::fleet::{START_TIMEOUT, eventually, scratch_dir};
+use fleet::servers::mail::{LOGIN, MailServer, REJECTED_RECIPIENT};
+use fleet::{START_TIMEOUT, eventually, scratch_dir};
 use kernel::model::{Importance, Notice, NoticeKind, Severity, WallTime};
 
 struct Fixture {

@@ -3,10 +3,10 @@
 use anyhow::{Context, Result, ensure};
 use kernel::report::view::{ScenarioView, StatusView};
 
-use crate::fleet::eventually;
-use crate::fleet::inject::proxy::{Mode, Proxy};
-use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
 use crate::operations::shop::{SOON, Shop, ShopOptions, assert_contains};
+use fleet::eventually;
+use fleet::inject::proxy::{Mode, Proxy};
+use fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
 
 const CONFIG: &str = r#"
 [probes.old]

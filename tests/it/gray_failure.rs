@@ -11,9 +11,9 @@ use kernel::report::view::{ProbeView, StatusView};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::fleet::process::{Failoverd, ProcessOutput, RunningProcess};
-use crate::fleet::servers::http_app::HttpApp;
-use crate::fleet::{eventually, http_client, port, scratch_dir};
+use fleet::process::{Failoverd, ProcessOutput, RunningProcess};
+use fleet::servers::http_app::HttpApp;
+use fleet::{eventually, http_client, port, scratch_dir};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 const BINARY: &str = env!("CARGO_BIN_EXE_failoverd");

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use crate::fleet::aws::moto::Moto;
-use crate::fleet::kube::Kube;
-use crate::fleet::{child, port, scratch_dir, venv_bin};
+use fleet::aws::moto::Moto;
+use fleet::kube::Kube;
+use fleet::{child, port, scratch_dir, venv_bin};
 
 async fn run_script(name: &str, prepare: impl FnOnce(&mut Command) -> &mut Command) -> Result<()> {
     run_script_for(Duration::from_secs(330), name, prepare).await
@@ -99,6 +99,7 @@ async fn gitea_with_a_warm_standby_is_lost_returns_and_switches_over() -> Result
 }
 
 #[tokio::test]
+#[ignore = "make faults"]
 async fn aws_sandbox_leaves_nothing_after_a_failure_or_an_interruption() -> Result<()> {
     run_script("aws_sandbox.py", |script| script.args(["refused", "failed", "interrupted", "killed"])).await
 }

@@ -9,8 +9,8 @@ use kube::core::Status;
 use serde_json::json;
 use tokio::time::timeout;
 
-use crate::fleet::kube::{BACKUP_CONTEXT, Kube};
-use crate::fleet::kube_fake::Fault;
+use fleet::kube::{BACKUP_CONTEXT, Kube};
+use fleet::kube_fake::Fault;
 
 const CLIENT_TIMEOUT: Duration = Duration::from_millis(300);
 

@@ -2,9 +2,6 @@
 
 #![allow(clippy::disallowed_methods, reason = "fixtures write to their own Kubernetes cluster without a permit")]
 
-#[path = "../fleet/mod.rs"]
-mod fleet;
-
 mod actions;
 mod audit;
 mod backtest;
@@ -14,7 +11,6 @@ mod console;
 mod dashboard;
 mod data_loss;
 mod deploy;
-#[cfg(feature = "crash-points")]
 mod durability;
 mod email;
 mod failback;

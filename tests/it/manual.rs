@@ -6,14 +6,14 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use kernel::model::RunResult;
 
-use crate::fleet::aws::api::record_xml;
-use crate::fleet::aws::moto::Moto;
-use crate::fleet::eventually;
-use crate::fleet::servers::dns::Dns;
-use crate::fleet::two_way::agent::secret_reference;
-use crate::fleet::two_way::database::Database;
-use crate::fleet::two_way::pairs::PostgresPair;
 use crate::operations::shop::{BINARY, Shop, ShopOptions};
+use fleet::aws::api::record_xml;
+use fleet::aws::moto::Moto;
+use fleet::eventually;
+use fleet::servers::dns::Dns;
+use fleet::two_way::agent::secret_reference;
+use fleet::two_way::database::Database;
+use fleet::two_way::pairs::PostgresPair;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 /// The record that the pages move.
@@ -108,7 +108,7 @@ pub async fn switch_back(shop: &Shop) -> Result<()> {
 async fn postgresql_page_fails_over_and_back() -> Result<()> {
     let mut pair = PostgresPair::start(BINARY.as_ref()).await?;
     let dns = Dns::start("shop.example", &["api 60 IN A 192.0.2.1"]).await?;
-    let secrets = crate::fleet::scratch_dir("secrets")?;
+    let secrets = fleet::scratch_dir("secrets")?;
     let declared: toml::Table = toml::from_str(&pair.declaration(secrets.path())?)?;
     secret_reference(&secrets.path().join("tsig.key"), &dns.key().secret)?;
     let (agents, server) = (declared["database"]["postgres"]["agent"].to_string(), dns.addr().to_string());

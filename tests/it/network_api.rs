@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use crate::fleet::{child, port, scratch_dir, venv_bin};
+use fleet::{child, port, scratch_dir, venv_bin};
 
 /// Runs a test, and gives it `port_count` free ports.
 async fn run_python_test(test: &str, port_count: usize) -> Result<()> {

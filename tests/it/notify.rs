@@ -16,9 +16,9 @@ use providers::sdk::config::Limits;
 use providers::sdk::traits::{AnyNotifier, SendErrorKind};
 use serde_json::{Value, json};
 
-use crate::fleet::child::{Proc, command};
-use crate::fleet::serve_at_url;
-use crate::fleet::{START_TIMEOUT, eventually, http_client, port, scratch_dir};
+use fleet::child::{Proc, command};
+use fleet::serve_at_url;
+use fleet::{START_TIMEOUT, eventually, http_client, port, scratch_dir};
 use kernel::model::{Alert, Importance, Notice, NoticeKind, Severity, WallTime};
 
 /// A request received by a mock provider.

@@ -4,8 +4,9 @@
 use anyhow::{Context, Result, ensure};
 use regex::Regex;
 
-use crate::fixture::{DaemonFixture, WAIT_TIMEOUT, is_finished_or_stopped};
-use crate::fleet::process::ProcessOutput;
+use crate::fixture::DaemonFixture;
+use fleet::daemon::{WAIT_TIMEOUT, is_finished_or_stopped};
+use fleet::process::ProcessOutput;
 
 /// Patterns that differ between runs, with their placeholders.
 const VOLATILE_PATTERNS: &[(&str, &str)] = &[

@@ -6,14 +6,14 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use kernel::model::{Health, Truth};
 
-use crate::fleet::partitions::checker::{Detection, Report, check_history};
-use crate::fleet::partitions::fault::{DropMode, Fault, FaultKind, LinkEnds, quorum_can_detect};
-use crate::fleet::partitions::helper;
-use crate::fleet::partitions::helper::HelperLauncher;
-use crate::fleet::partitions::history::{Budget, ClientRequest, History, InjectedFault, StatusSample};
-use crate::fleet::partitions::schedule::{Episode, Rng, coverage_episodes, random_episode};
-use crate::fleet::partitions::testbed::Testbed;
-use crate::fleet::partitions::topology::{Node, Site};
+use fleet::partitions::checker::{Detection, Report, check_history};
+use fleet::partitions::fault::{DropMode, Fault, FaultKind, LinkEnds, quorum_can_detect};
+use fleet::partitions::helper;
+use fleet::partitions::helper::HelperLauncher;
+use fleet::partitions::history::{Budget, ClientRequest, History, InjectedFault, StatusSample};
+use fleet::partitions::schedule::{Episode, Rng, coverage_episodes, random_episode};
+use fleet::partitions::testbed::Testbed;
+use fleet::partitions::topology::{Node, Site};
 
 /// Determines the directions, endpoints and loss rates that are tried.
 const SEED: u64 = 4;

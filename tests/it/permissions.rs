@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 
 use crate::actions::kube::kubectl_with;
 use crate::actions::{ActionUnderTest, WAIT_TIMEOUT, clients};
-use crate::fleet::eventually;
-use crate::fleet::kube::{BACKUP_CONTEXT, Kube};
+use fleet::eventually;
+use fleet::kube::{BACKUP_CONTEXT, Kube};
 
 const SERVICE_ACCOUNT: &str = "system:serviceaccount:failoverd:failoverd";
 

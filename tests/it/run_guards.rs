@@ -8,8 +8,8 @@ use kernel::model::{Health, RunResult, StopReason};
 use kernel::report::protection::Reason;
 use kernel::report::view::{RunView, StatusView};
 
-use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
 use crate::operations::shop::{Shop, ShopOptions, assert_contains};
+use fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
 
 /// The approval step simulates a slow step between the promotion and the traffic change.
 const CONFIG: &str = r#"

@@ -151,7 +151,6 @@ fn acknowledged_records_survive_sigkill() {
     assert!(durable > 8, "only {durable} records were written in all");
 }
 
-#[cfg(feature = "crash-points")]
 #[test]
 fn crash_points_fire_at_the_named_record() {
     for (crash_point, expected_records) in [

@@ -11,10 +11,10 @@ use kernel::model::{Decision, Health};
 use kernel::report::view::{ProbeView, RunView, StatusView};
 use tempfile::TempDir;
 
-use crate::fleet::inject::proxy::{Mode, Proxy};
-use crate::fleet::process::{Failoverd, ProcessOutput, RunningProcess};
-use crate::fleet::servers::http_app::HttpApp;
-use crate::fleet::{eventually, http_client, port, scratch_dir};
+use fleet::inject::proxy::{Mode, Proxy};
+use fleet::process::{Failoverd, ProcessOutput, RunningProcess};
+use fleet::servers::http_app::HttpApp;
+use fleet::{eventually, http_client, port, scratch_dir};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// A few probe intervals after all votes have arrived: enough for a false failover to start.

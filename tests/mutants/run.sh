@@ -41,6 +41,6 @@ mutate() {
 # The histories of declared services are tests of the main crate.
 mutate failoverd-kernel --test-package failoverd-kernel,failoverd --cargo-arg={--lib,--test=engine,--test=sim} \
   -- -- --skip={tests::random::,cases::every_command::,cases::formats::,every_example_has_tests}
-mutate failoverd --no-default-features --features all-providers,crash-points --cargo-arg={--lib,--test=it} \
+mutate failoverd --cargo-arg={--lib,--test=it} \
   -- -- store:: state:: --skip faults::
 exit "$failed"

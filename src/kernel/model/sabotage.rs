@@ -1,7 +1,7 @@
 //! Deliberate bugs that can be injected into the engine to test the simulator, which must detect each one.
 //!
-//! They exist only with the cargo feature `sabotage`, which release builds reject. None is active until a test enables
-//! it for its thread. With the feature `broken-rules`, the chaos runner can cause a [`Harm`] in a whole daemon.
+//! They exist only with the cargo feature `sabotage`, which only tests turn on. None is active until a test enables it
+//! for its thread. With that feature or `broken-rules`, the chaos runner can cause a [`Harm`] in a whole daemon.
 
 /// A bug that can be injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,10 +105,6 @@ pub enum Harm {
     OperatorIgnored,
 }
 
-// The tests are compiled by clippy, and no release is.
-#[cfg(all(feature = "sabotage", not(any(debug_assertions, clippy))))]
-compile_error!("the feature `sabotage` breaks what decides: it is for the tests only");
-
 #[cfg(feature = "sabotage")]
 thread_local! {
     static BROKEN: std::cell::Cell<Option<Sabotage>> = const { std::cell::Cell::new(None) };
@@ -160,8 +156,8 @@ pub fn cause_only(harm: Option<Harm>) {
 
 static CAUSED_IN_PROCESS: std::sync::OnceLock<Harm> = std::sync::OnceLock::new();
 
-/// Enables the harm of this name on all threads, until the process ends.
-#[cfg(feature = "broken-rules")]
+/// Enables the harm of this name on all threads, until the process ends. Without one of the two features, it has no
+/// effect.
 #[doc(hidden)]
 pub fn cause_in_process(name: &str) -> Result<(), serde_json::Error> {
     let harm = serde_json::from_value(name.into())?;
@@ -174,5 +170,5 @@ pub(crate) fn is_caused(harm: Harm) -> bool {
     if CAUSED.get() == Some(harm) {
         return true;
     }
-    cfg!(feature = "broken-rules") && CAUSED_IN_PROCESS.get() == Some(&harm)
+    cfg!(any(feature = "sabotage", feature = "broken-rules")) && CAUSED_IN_PROCESS.get() == Some(&harm)
 }

@@ -23,10 +23,19 @@ fn env_number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().map(|text| text.parse().expect("a number"))
 }
 
+/// True in CI, whose kernel is optimized. Otherwise the long searches play a sample.
+fn is_full_run() -> bool {
+    env_number("SIM_FULL").is_some()
+}
+
+/// Returns the divisor of the number of cases in a long search.
+fn sample_step() -> u64 {
+    if is_full_run() { 1 } else { 10 }
+}
+
 /// A full run also makes the ledgers compress their values early, as only a long history would.
 fn choose_packing() {
-    #[cfg(feature = "sabotage")]
-    if env_number("SIM_FULL").is_some() {
+    if is_full_run() {
         kernel::model::sabotage::pack_early();
     }
 }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::Mutex;
+use std::sync::{LazyLock, Mutex};
 
 use super::shapes::Shape;
-use super::{env_number, path, timeline};
+use super::{env_number, path, sample_step, timeline};
 use crate::cli::advice::read_command;
 use crate::simulation::file::{Test, TestFile};
 use crate::simulation::model::Model;
@@ -14,7 +14,7 @@ use crate::simulation::random::{Search, Signature, Wrong};
 use crate::simulation::runner::run;
 use kernel::model::{Purpose, RunKind, RunResult};
 
-/// The number of histories of each shape, unless `SIM_HISTORIES` is set.
+/// The number of histories of each shape in a full run, unless `SIM_HISTORIES` is set.
 const HISTORIES: u64 = 10;
 
 fn read_test(text: &str, model: &Model) -> Test {
@@ -23,13 +23,18 @@ fn read_test(text: &str, model: &Model) -> Test {
 }
 
 /// Reads a file of tests whose names begin with their shapes.
-fn read_list(file: &str) -> Vec<(Test, Model)> {
+fn read_list(file: &str) -> impl Iterator<Item = (Test, Model)> + use<> {
     let text = std::fs::read_to_string(path("src/simulation/tests").join(file)).unwrap();
-    let entries = text.split("\n[[test]]").skip(1).map(|entry| {
+    let entries: Vec<String> = text.split("\n[[test]]").skip(1).map(str::to_owned).collect();
+    entries.into_iter().map(|entry| {
         let model = Shape::named(entry.split(['"', ':']).nth(1).expect("a name")).model();
         (read_test(&format!("[[test]]{entry}"), &model), model)
-    });
-    entries.collect()
+    })
+}
+
+/// Like [`read_list`], with only a sample unless the run is a full one.
+fn read_sample(file: &str) -> impl Iterator<Item = (Test, Model)> + use<> {
+    read_list(file).step_by(sample_step() as usize)
 }
 
 fn script_of(test: &Test) -> Script {
@@ -42,8 +47,11 @@ struct Known {
     signatures: Vec<Signature>,
 }
 
+/// Playing the list takes long, so that waits for the first wrong history.
+static KNOWN: LazyLock<Known> = LazyLock::new(known);
+
 fn known() -> Known {
-    let entries = read_list("known_wrong.toml").into_iter().filter_map(|(test, model)| {
+    let entries = read_list("known_wrong.toml").filter_map(|(test, model)| {
         let history = script_of(&test).play(&model, read_command);
         let signature = Wrong::of(script_of(&test), &history)?.signature(&model);
         Some((test.name, signature))
@@ -55,7 +63,7 @@ fn known() -> Known {
 #[test]
 fn known_wrong_histories_fail() {
     let mut passing = Vec::new();
-    for (test, model) in read_list("known_wrong.toml") {
+    for (test, model) in read_sample("known_wrong.toml") {
         let history = script_of(&test).play(&model, read_command);
         println!("== {}\n{}{:?}\n", test.name, timeline(&history), history.findings());
         let is_broken = run(&test, &model, read_command)
@@ -72,7 +80,7 @@ fn known_wrong_histories_fail() {
 #[test]
 fn right_histories_pass() {
     let mut failing = Vec::new();
-    for (test, model) in read_list("right.toml") {
+    for (test, model) in read_sample("right.toml") {
         let result = run(&test, &model, read_command);
         if !result.passed {
             let unmet: Vec<_> = result.checks.iter().filter(|check| !check.met).collect();
@@ -97,7 +105,7 @@ fn transcripts_are_unchanged() {
 
 #[test]
 fn seed_plays_the_same_history_as_its_script() {
-    for (seed, shape) in (0..).zip(Shape::all()).step_by(5) {
+    for (seed, shape) in (0..).zip(Shape::all()).step_by(5 * sample_step() as usize) {
         let model = shape.model();
         let search = Search::new(&model, read_command).unwrap();
         let [(script, first), (_, second)] = [seed; 2].map(|seed| search.draw(seed).unwrap());
@@ -107,7 +115,7 @@ fn seed_plays_the_same_history_as_its_script() {
 }
 
 /// Plays the seeds of one shape. Returns the number of wrong histories that the list does not have.
-fn search(shape: &Shape, seeds: std::ops::Range<u64>, known: &Known) -> usize {
+fn search(shape: &Shape, seeds: std::ops::Range<u64>) -> usize {
     let (model, mut unknown) = (shape.model(), 0);
     let search = Search::new(&model, read_command).unwrap();
     for seed in seeds {
@@ -115,8 +123,8 @@ fn search(shape: &Shape, seeds: std::ops::Range<u64>, known: &Known) -> usize {
         let mishaps = &history.player.mishaps;
         assert!(mishaps.is_empty(), "{shape}, seed {seed}: {mishaps:?}\n{}", timeline(&history));
         let Some(mut wrong) = Wrong::of(script, &history) else { continue };
-        match wrong.classify(&known.signatures, &model, read_command) {
-            Some(index) => println!("known: {shape}, seed {seed}: {}", known.names[index]),
+        match wrong.classify(&KNOWN.signatures, &model, read_command) {
+            Some(index) => println!("known: {shape}, seed {seed}: {}", KNOWN.names[index]),
             None => {
                 unknown += 1;
                 let test = wrong.to_test(&format!("{shape}: seed {seed}"));
@@ -131,13 +139,15 @@ fn search(shape: &Shape, seeds: std::ops::Range<u64>, known: &Known) -> usize {
 /// Each shape has seeds of its own, from `SIM_FROM` on. `SIM_SHAPE` selects those with a text in their name.
 #[test]
 fn random_histories_are_right_or_known() {
-    let (first, count) = (env_number("SIM_FROM").unwrap_or(0), env_number("SIM_HISTORIES").unwrap_or(HISTORIES));
-    let (known, selected) = (known(), std::env::var("SIM_SHAPE").unwrap_or_default());
-    let shapes = Mutex::new((0..).zip(Shape::all()).filter(|(_, shape)| shape.to_string().contains(&selected)));
+    let (first, count) = (env_number("SIM_FROM").unwrap_or(0), env_number("SIM_HISTORIES"));
+    // A sample has one history of every tenth shape.
+    let step = if count.is_some() { 1 } else { sample_step() };
+    let (count, selected) = (count.unwrap_or(HISTORIES / step), std::env::var("SIM_SHAPE").unwrap_or_default());
+    let shapes = (0..).zip(Shape::all()).filter(|(_, shape)| shape.to_string().contains(&selected));
+    let shapes = Mutex::new(shapes.step_by(step as usize));
     let work = || {
         let next = std::iter::from_fn(|| shapes.lock().unwrap().next());
-        next.map(|(index, shape)| search(&shape, first + index * count..first + (index + 1) * count, &known))
-            .sum::<usize>()
+        next.map(|(index, shape)| search(&shape, first + index * count..first + (index + 1) * count)).sum::<usize>()
     };
     let unknown: usize = std::thread::scope(|scope| {
         let workers: Vec<_> =

@@ -1,45 +1,27 @@
 //! The certificates that authenticate the members to each other expire while in use.
 
-use std::path::Path;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
-
 use anyhow::{Result, ensure};
+use fleet::certificates::DAY;
 use kernel::model::{Finding, PlanReadiness};
-use rcgen::string::Ia5String;
-use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair, PKCS_ECDSA_P256_SHA256, SanType};
 use rustix::process::Signal;
 
+use super::daemons::{DaemonCluster, MEMBER_NAMES};
 use super::{WAIT_TIMEOUT, leaders, other_members, start_cluster, wait_for_notice, wait_for_single_failover};
-use crate::fleet::daemon_cluster::{DaemonCluster, MEMBER_NAMES};
 
 /// A validity that is long enough for all members to load their certificates and exchange votes.
 const SHORT_VALIDITY_SECS: i64 = 10;
-const LONG_VALIDITY_SECS: i64 = 24 * 3600;
+const LONG_VALIDITY_SECS: i64 = DAY;
 /// A validity that has already ended.
 const EXPIRED_VALIDITY_SECS: i64 = -60;
 
-/// Replaces a member's certificate with one like those of `failoverd certs issue`, valid until `validity_secs` from
-/// now.
-fn issue(dir: &Path, name: &str, validity_secs: i64) -> Result<()> {
-    let read = |name: &str| std::fs::read_to_string(dir.join(name));
-    let issuer = Issuer::from_ca_cert_pem(&read("ca.pem")?, KeyPair::from_pem(&read("ca.key")?)?)?;
-    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-    let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()])?;
-    let identity_uri = format!("failoverd://zone-{name}/{name}");
-    params.subject_alt_names.push(SanType::URI(Ia5String::try_from(identity_uri)?));
-    params.use_authority_key_identifier_extension = true;
-    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    let now = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs())?;
-    let timestamp = |seconds: i64| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds.unsigned_abs());
-    (params.not_before, params.not_after) = (timestamp(now - LONG_VALIDITY_SECS), timestamp(now + validity_secs));
-    let certificate = params.signed_by(&key, &issuer)?;
-    std::fs::write(dir.join(format!("{name}.pem")), certificate.pem())?;
-    Ok(std::fs::write(dir.join(format!("{name}.key")), key.serialize_pem())?)
+/// Replaces a member's certificate with one that is valid until `validity_secs` from now.
+fn issue(cluster: &DaemonCluster, name: &str, validity_secs: i64) -> Result<()> {
+    cluster.certificates.issue_for(name, &format!("zone-{name}"), validity_secs)
 }
 
 /// Issues new certificates for all members and makes them reload.
 fn renew(cluster: &mut DaemonCluster, validity_secs: i64) -> Result<()> {
-    MEMBER_NAMES.iter().try_for_each(|name| issue(cluster.dir(), name, validity_secs))?;
+    MEMBER_NAMES.iter().try_for_each(|name| issue(cluster, name, validity_secs))?;
     (0..3).try_for_each(|member| cluster.member(member).process.signal(Signal::HUP))
 }
 
@@ -69,11 +51,11 @@ async fn expired_certificates_block_failover_until_renewed() -> Result<()> {
         wait_for_peer_count(&mut cluster, member, 0).await?;
         cluster.member(member).process.wait_log(WAIT_TIMEOUT, "the witness does not answer: refused: expired").await?;
     }
-    cluster.world.kill_primary();
-    wait_for_notice(&cluster, "regional-outage: cannot evaluate the condition").await?;
+    cluster.lose_region().await?;
+    wait_for_notice(&cluster, "cannot evaluate the condition").await?;
     ensure!(cluster.member(leader).client.runs().await?.is_empty(), "without a quorum nothing is begun");
     // Renew the certificates without signalling the members.
-    MEMBER_NAMES.iter().try_for_each(|name| issue(cluster.dir(), name, LONG_VALIDITY_SECS))?;
+    MEMBER_NAMES.iter().try_for_each(|name| issue(&cluster, name, LONG_VALIDITY_SECS))?;
     wait_for_single_failover(&mut cluster, leader).await?;
     for member in 0..3 {
         wait_for_peer_count(&mut cluster, member, 2).await?;
@@ -92,7 +74,7 @@ async fn member_with_expired_certificate_is_ignored() -> Result<()> {
     let mut cluster = start_cluster(&[]).await?;
     let leader = cluster.wait_for_leader().await?;
     let expired = other_members(leader)[0];
-    issue(cluster.dir(), MEMBER_NAMES[expired], SHORT_VALIDITY_SECS)?;
+    issue(&cluster, MEMBER_NAMES[expired], SHORT_VALIDITY_SECS)?;
     cluster.member(expired).process.signal(Signal::HUP)?;
     cluster.member(leader).process.wait_log(WAIT_TIMEOUT, "the witness does not answer: refused: expired").await?;
     wait_for_peer_count(&mut cluster, leader, 1).await?;
@@ -109,7 +91,7 @@ async fn member_with_expired_certificate_is_ignored() -> Result<()> {
         );
         ensure!(finding.verdict.reason().starts_with("it expired on "), "{finding:?}");
     }
-    cluster.world.kill_primary();
+    cluster.lose_region().await?;
     wait_for_single_failover(&mut cluster, leader).await?;
     ensure!(leaders(&cluster.check_journals_agree().await?) == [MEMBER_NAMES[leader]]);
     Ok(())
@@ -128,6 +110,6 @@ async fn reload_rejects_expired_certificate() -> Result<()> {
         running.wait_log(WAIT_TIMEOUT, "configuration reloaded, except for the certificates").await?;
         wait_for_peer_count(&mut cluster, member, 2).await?;
     }
-    cluster.world.kill_primary();
+    cluster.lose_region().await?;
     wait_for_single_failover(&mut cluster, leader).await
 }

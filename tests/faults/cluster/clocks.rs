@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
+use super::daemons::{DaemonCluster, MEMBER_NAMES};
 use super::{epochs, leaders, other_members, prepare_cluster, wait_for_notice, wait_for_single_failover};
-use crate::fleet::daemon_cluster::{DaemonCluster, MEMBER_NAMES};
-use crate::fleet::inject::wall_clock::WallClock;
+use fleet::inject::wall_clock::WallClock;
 
 const HOUR_SECS: i64 = 3600;
 const DETECT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -53,7 +53,7 @@ async fn jump_before_outage(offset: i64) -> Result<()> {
         hand_over.status.code() == Some(3) && hand_over.stderr.contains("those of the other members"),
         "{hand_over:?}"
     );
-    cluster.world.kill_primary();
+    cluster.lose_region().await?;
     wait_for_failover_in_one_epoch(&mut cluster, next).await
 }
 
@@ -61,8 +61,8 @@ async fn jump_before_outage(offset: i64) -> Result<()> {
 async fn jump_during_run(offset: i64) -> Result<()> {
     let (mut cluster, clocks) = with_clocks([0; 3]).await?;
     let leader = cluster.wait_until_settled().await?;
-    cluster.world.moto.set_delay("route53_insync", Duration::from_secs(3)).await?;
-    cluster.world.kill_primary();
+    cluster.regions.moto.set_delay("route53_insync", Duration::from_secs(3)).await?;
+    cluster.lose_region().await?;
     cluster
         .wait_for_status(leader, "the run to have changed something", |status| {
             ensure!(status.run.as_ref().is_some_and(|run| run.past_no_return), "{:?}", status.run);
@@ -111,7 +111,7 @@ async fn follower_with_jumped_clock_can_take_over() -> Result<()> {
     ensure!(cluster.wait_for_leader().await? == old, "the lead is not counted by that clock");
     cluster.kill9(old);
     let new = cluster.wait_for_leader_among(&followers).await?;
-    cluster.world.kill_primary();
+    cluster.lose_region().await?;
     wait_for_single_failover(&mut cluster, new).await?;
     let journal = cluster.check_journals_agree().await?;
     ensure!(leaders(&journal) == [MEMBER_NAMES[old], MEMBER_NAMES[new]], "{:?}", leaders(&journal));
@@ -126,6 +126,6 @@ async fn members_started_with_skewed_clocks_fail_over() -> Result<()> {
     let since: Vec<_> = cluster.membership(leader).await?.members.iter().map(|member| member.since).collect();
     let skew = since.iter().max().zip(since.iter().min()).map(|(last, first)| last.since(*first));
     ensure!(skew > Some(Duration::from_secs(3600)), "their clocks are not apart: {since:?}");
-    cluster.world.kill_primary();
+    cluster.lose_region().await?;
     wait_for_failover_in_one_epoch(&mut cluster, leader).await
 }

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
+use super::daemons::MEMBER_NAMES;
 use super::{epochs, leaders, start_cluster, wait_for_outage, wait_for_single_failover};
-use crate::fleet::daemon_cluster::MEMBER_NAMES;
-use crate::fleet::inject::slow_disk::SlowDisk;
+use fleet::inject::slow_disk::SlowDisk;
 
 /// A disk delay that is longer than the timeouts involved.
 const DISK_DELAY: Duration = Duration::from_secs(5);
@@ -18,7 +18,7 @@ async fn fail_over_with_slow_disk(on_etcd_leader: bool) -> Result<()> {
     let etcd_leader = cluster.etcd.leader().await?;
     let slow = if on_etcd_leader { etcd_leader } else { (etcd_leader + 1) % 3 };
     let slow = SlowDisk::attach(cluster.etcd.pid(slow)?, DISK_DELAY).await?;
-    cluster.world.kill_primary();
+    cluster.lose_region().await?;
     // If the slow node was etcd's leader, the daemon's lease may have expired meanwhile.
     let leader = if on_etcd_leader { cluster.wait_for_leader().await? } else { leader };
     wait_for_single_failover(&mut cluster, leader).await?;
@@ -50,14 +50,13 @@ async fn stuck_etcd_disks_delay_failover_until_they_recover() -> Result<()> {
     for node in 0..3 {
         slow.push(SlowDisk::attach(cluster.etcd.pid(node)?, DISK_DELAY).await?);
     }
-    cluster.world.kill_primary();
+    cluster.lose_region().await?;
     wait_for_outage(&mut cluster, &[0, 1, 2]).await?;
     for disk in &slow {
         disk.wait_for_delayed_sync().await?;
     }
     // No change starts before it is journaled.
-    let promoted = cluster.world.moto.calls_of("PromoteReadReplica").await?;
-    ensure!(promoted.iter().all(|call| !call.executed), "{promoted:#?}");
+    ensure!(cluster.regions.database.role_changes(cluster.regions.active).await? == 0, "it was promoted");
     drop(slow);
     let leader = cluster.wait_for_leader().await?;
     wait_for_single_failover(&mut cluster, leader).await?;

@@ -1,23 +1,22 @@
 //! Leadership when a member exits, freezes or is partitioned.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use rustix::process::Signal;
 
+use super::daemons::{DaemonCluster, MEMBER_NAMES};
 use super::{
-    WAIT_TIMEOUT, chat_subjects, epochs, leaders, prepare_cluster, start_cluster, wait_for_notice,
-    wait_for_single_failover,
+    chat_subjects, epochs, leaders, prepare_cluster, start_cluster, wait_for_notice, wait_for_single_failover,
 };
-use crate::fleet::daemon_cluster::{DaemonCluster, LEASE_TTL, MEMBER_NAMES};
-use crate::fleet::inject::proxy::Mode;
+use fleet::inject::proxy::Mode;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make faults"]
 async fn three_daemons_fail_over_once_and_keep_one_journal() -> Result<()> {
     let mut cluster = start_cluster(&[]).await?;
     let leader = cluster.wait_for_leader().await?;
-    cluster.world.kill_primary();
+    cluster.lose_region().await?;
     wait_for_single_failover(&mut cluster, leader).await?;
     let journal = cluster.check_journals_agree().await?;
     ensure!(leaders(&journal) == [MEMBER_NAMES[leader]], "{:?}", leaders(&journal));
@@ -46,7 +45,7 @@ async fn check_takeover(remove_leader: impl AsyncFnOnce(&mut DaemonCluster, usiz
     remove_leader(&mut cluster, old).await?;
     let followers: Vec<usize> = (0..3).filter(|member| *member != old).collect();
     let new = cluster.wait_for_leader_among(&followers).await?;
-    cluster.world.kill_primary();
+    cluster.lose_region().await?;
     wait_for_single_failover(&mut cluster, new).await?;
     let journal = cluster.check_journals_agree().await?;
     ensure!(leaders(&journal) == [MEMBER_NAMES[old], MEMBER_NAMES[new]], "{:?}", leaders(&journal));
@@ -66,13 +65,12 @@ async fn killed_leader_is_replaced() -> Result<()> {
 #[ignore = "make faults"]
 async fn leader_resigns_on_graceful_shutdown() -> Result<()> {
     check_takeover(async |cluster, leader| {
-        let status = cluster.member(leader).process.terminate(Duration::from_secs(20)).await?;
-        ensure!(status.success());
-        let exited_at = Instant::now();
+        ensure!(cluster.etcd.value("/shop/leader").await? == MEMBER_NAMES[leader]);
+        cluster.member(leader).shut_down().await?;
         cluster.members[leader] = None;
-        cluster.wait_for_leader().await?;
-        // Without a resignation, the lease would have lasted for more than half of its TTL.
-        ensure!(exited_at.elapsed() < LEASE_TTL / 2 + Duration::from_secs(1), "it took {:?}", exited_at.elapsed());
+        // Without a resignation, the lease would last for more than half of its TTL after the exit.
+        let holder = cluster.etcd.value("/shop/leader").await?;
+        ensure!(holder != MEMBER_NAMES[leader], "it still holds the lease");
         Ok(())
     })
     .await
@@ -89,7 +87,7 @@ async fn frozen_leader_is_replaced_and_steps_down_on_resume() -> Result<()> {
     cluster.member(old).process.signal(Signal::CONT)?;
     ensure!(cluster.wait_for_leader().await? == new, "it does not take the lead back");
     wait_for_notice(&cluster, &format!("{} is no longer the leader", MEMBER_NAMES[old])).await?;
-    cluster.world.kill_primary();
+    cluster.lose_region().await?;
     wait_for_single_failover(&mut cluster, new).await
 }
 
@@ -109,7 +107,7 @@ async fn check_takeover_after_partition(mode: Mode) -> Result<()> {
         })
         .await?;
     wait_for_notice(&cluster, &format!("{} is no longer the leader", MEMBER_NAMES[old])).await?;
-    cluster.world.kill_primary();
+    cluster.lose_region().await?;
     wait_for_single_failover(&mut cluster, new).await?;
     cluster.set_etcd_links(old, Mode::Pass).await?;
     // The old leader catches up after the partition heals.
@@ -157,7 +155,7 @@ async fn leader_reaching_one_etcd_node_continues() -> Result<()> {
     for node in 0..2 {
         cluster.set_etcd_link(leader, node, Mode::Blackhole).await?;
     }
-    cluster.world.kill_primary();
+    cluster.lose_region().await?;
     wait_for_single_failover(&mut cluster, leader).await?;
     ensure!(leaders(&cluster.check_journals_agree().await?) == [MEMBER_NAMES[leader]]);
     Ok(())
@@ -171,7 +169,7 @@ async fn partitioned_follower_is_reported_and_changes_nothing() -> Result<()> {
     let follower = (leader + 1) % 3;
     cluster.set_etcd_links(follower, Mode::Refuse).await?;
     wait_for_notice(&cluster, &format!("{} cannot use the state store", MEMBER_NAMES[follower])).await?;
-    cluster.world.kill_primary();
+    cluster.lose_region().await?;
     wait_for_single_failover(&mut cluster, leader).await?;
     cluster.set_etcd_links(follower, Mode::Pass).await?;
     cluster
@@ -193,8 +191,8 @@ async fn no_failover_without_peer_votes() -> Result<()> {
     for member in (0..3).filter(|member| *member != leader) {
         cluster.set_peer_link(member, Mode::Blackhole).await?;
     }
-    cluster.world.kill_primary();
-    wait_for_notice(&cluster, "regional-outage: cannot evaluate the condition").await?;
+    cluster.lose_region().await?;
+    wait_for_notice(&cluster, "cannot evaluate the condition").await?;
     let status = cluster.wait_for_status(leader, "the votes to be gone", |status| {
         ensure!(status.vantages.iter().filter(|vantage| vantage.silent).count() == 2, "{:?}", status.vantages);
         Ok(())
@@ -204,10 +202,7 @@ async fn no_failover_without_peer_votes() -> Result<()> {
     for member in (0..3).filter(|member| *member != leader) {
         cluster.set_peer_link(member, Mode::Pass).await?;
     }
-    let start = Instant::now();
-    wait_for_single_failover(&mut cluster, leader).await?;
-    ensure!(start.elapsed() < WAIT_TIMEOUT);
-    Ok(())
+    wait_for_single_failover(&mut cluster, leader).await
 }
 
 /// The leader cannot open any new connection or file. It continues while its open ones suffice, and hands over once it
@@ -221,24 +216,9 @@ async fn leader_out_of_file_descriptors_does_not_block_failover() -> Result<()> 
     let open = std::fs::read_dir(format!("/proc/{}/fd", cluster.member(old).process.pid()))?.count() as u64;
     let limit = rustix::process::Rlimit { current: Some(open.saturating_sub(1)), maximum: Some(open) };
     rustix::process::prlimit(pid, rustix::process::Resource::Nofile, limit)?;
-    cluster.world.kill_primary();
+    cluster.lose_region().await?;
     // Wait for the failover under any leader. The old one can no longer probe, but the others can.
-    let start = Instant::now();
-    loop {
-        let mut done = false;
-        for member in (0..3).filter(|member| *member != old).collect::<Vec<_>>() {
-            let runs = cluster.member(member).client.runs().await?;
-            done |= runs.first().is_some_and(|run| run.ended.is_some());
-        }
-        if done {
-            break;
-        }
-        ensure!(start.elapsed() < WAIT_TIMEOUT * 2, "nobody has failed over");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    let followers: Vec<usize> = (0..3).filter(|member| *member != old).collect();
-    let member = followers[0];
-    wait_for_single_failover(&mut cluster, member).await?;
+    wait_for_single_failover(&mut cluster, (old + 1) % 3).await?;
     epochs(&cluster.check_journals_agree().await?).map(drop)
 }
 
@@ -247,15 +227,15 @@ async fn leader_out_of_file_descriptors_does_not_block_failover() -> Result<()> 
 async fn reload_during_run_changes_neither_leader_nor_run() -> Result<()> {
     let mut cluster = start_cluster(&[]).await?;
     let leader = cluster.wait_for_leader().await?;
-    cluster.world.moto.set_delay("route53_insync", Duration::from_secs(3)).await?;
-    cluster.world.kill_primary();
+    cluster.regions.moto.set_delay("route53_insync", Duration::from_secs(3)).await?;
+    cluster.lose_region().await?;
     cluster
         .wait_for_status(leader, "the run", |status| {
             ensure!(status.run.is_some());
             Ok(())
         })
         .await?;
-    cluster.configure(&[("point_of_no_return = \"promote\"", "point_of_no_return = \"promote\"\n# changed")])?;
+    cluster.configure(&[("rto = \"5m\"", "rto = \"6m\"")])?;
     for member in 0..3 {
         cluster.member(member).process.signal(Signal::HUP)?;
     }

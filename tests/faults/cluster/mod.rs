@@ -1,10 +1,11 @@
-//! Three daemons on a three-node etcd cluster: one leads, another can take over, and two never act at once.
+//! Three daemons on a three-node etcd cluster protect a declared service, to which clients write all the time: one
+//! leads, another can take over, and two never act at once.
 
 mod certificates;
 mod clocks;
+mod daemons;
 mod disks;
 mod etcd_auth;
-mod history;
 mod leadership;
 mod network;
 mod operators;
@@ -12,45 +13,48 @@ mod provisioning;
 mod region;
 mod standalone;
 mod store;
-#[cfg(feature = "crash-points")]
 mod takeover;
 
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use kernel::model::{Epoch, JournalEntry, JournalRecord, Truth};
-use serde_json::Value;
+use fleet::daemon::WAIT_TIMEOUT;
+use fleet::eventually;
+use fleet::servers::etcd::Etcd;
+use fleet::two_way::Regions;
+use fleet::two_way::pairs::RedisPair;
+use fleet::two_way::regions::sees_outage;
+use kernel::model::{Epoch, IncidentId, JournalEntry, JournalRecord};
+use kernel::report::view::StatusView;
 
-use crate::fleet::daemon_cluster::{DaemonCluster, Edit, MEMBER_NAMES};
-use crate::fleet::eventually;
-use crate::fleet::kube::Kube;
+use self::daemons::{DaemonCluster, MEMBER_NAMES};
+use crate::fixture::Edit;
 
-/// Upper bound for any wait, even on a loaded machine.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+/// The scenario of the first failover.
+const FAILOVER: &str = "shop@us-west-2";
+
+/// Starts the service on Redis, the database that leaves most of the machine to the daemons.
+async fn start_regions() -> Result<Regions> {
+    Regions::start(Box::new(RedisPair::start_durable().await?), Vec::new()).await
+}
 
 async fn start_cluster(edits: &[Edit]) -> Result<DaemonCluster> {
-    DaemonCluster::start(env!("CARGO_BIN_EXE_failoverd"), Kube::fake().await?, edits).await
+    let mut cluster = prepare_cluster(edits).await?;
+    cluster.start().await?;
+    Ok(cluster)
 }
 
 /// Prepares a cluster without starting any daemon.
 async fn prepare_cluster(edits: &[Edit]) -> Result<DaemonCluster> {
-    DaemonCluster::prepare(env!("CARGO_BIN_EXE_failoverd"), Kube::fake().await?, edits).await
+    let (regions, etcd) = tokio::try_join!(start_regions(), Etcd::start(3))?;
+    let cluster = DaemonCluster::prepare(regions, etcd, None).await?;
+    cluster.configure(edits)?;
+    Ok(cluster)
 }
 
-/// Starts a healthy cluster led by its first member, which exits or stops at the crash point `point`.
-#[cfg(feature = "crash-points")]
-async fn start_with_crash_point(point: &str) -> Result<DaemonCluster> {
-    let mut cluster = prepare_cluster(&[]).await?;
-    cluster.start_member(0, Some(point))?;
-    cluster.start_member(1, None)?;
-    cluster.start_member(2, None)?;
-    let leader = cluster.wait_until_settled().await?;
-    if leader != 0 {
-        let output = cluster.command(leader, &["hand-over", MEMBER_NAMES[0]]).run(WAIT_TIMEOUT).await?;
-        ensure!(output.status.success(), "{output:?}");
-    }
-    ensure!(cluster.wait_for_leader().await? == 0, "the first one leads");
-    Ok(cluster)
+/// Returns the open incident.
+fn incident(status: &StatusView) -> Result<IncidentId> {
+    status.scenarios.iter().find_map(|scenario| scenario.incident.clone()).context("no incident is open")
 }
 
 /// Waits until each of the given members sees that the primary is down.
@@ -58,7 +62,7 @@ async fn wait_for_outage(cluster: &mut DaemonCluster, members: &[usize]) -> Resu
     for member in members {
         cluster
             .wait_for_status(*member, "the outage to be seen", |status| {
-                ensure!(status.scenarios[0].truth == Truth::True, "{:?}", status.scenarios[0].truth);
+                ensure!(sees_outage(status), "{:?}", status.scenarios);
                 Ok(())
             })
             .await?;
@@ -73,8 +77,7 @@ fn other_members(member: usize) -> Vec<usize> {
 
 /// Returns the subjects of the notices that the chat has received.
 fn chat_subjects(cluster: &DaemonCluster) -> Vec<String> {
-    let subject_of = |body: &str| serde_json::from_str::<Value>(body).ok()?["subject"].as_str().map(str::to_owned);
-    cluster.world.chat.recorded_requests().iter().filter_map(|request| subject_of(&request.body)).collect()
+    cluster.regions.notices().iter().filter_map(|notice| notice["subject"].as_str().map(str::to_owned)).collect()
 }
 
 /// Waits for a notice whose subject contains `fragment`.
@@ -107,15 +110,14 @@ fn epochs(journal: &[JournalRecord]) -> Result<Vec<Epoch>> {
     Ok(epochs)
 }
 
-/// Waits for the failover and checks that each external change was made once.
+/// Waits for the failover. Fails unless the standby was promoted once, has the traffic, takes the clients' writes, and
+/// lacks no more of the earlier ones than was predicted.
 async fn wait_for_single_failover(cluster: &mut DaemonCluster, member: usize) -> Result<()> {
-    cluster.wait_for_failover(member).await?;
-    for action in ["PromoteReadReplica", "ChangeResourceRecordSets"] {
-        let calls = cluster.world.moto.calls_of(action).await?;
-        let executed = calls.iter().filter(|call| call.executed).count();
-        // The record is written a second time if it must carry a later epoch.
-        let max_calls = if action == "PromoteReadReplica" { 1 } else { 2 };
-        ensure!((1..=max_calls).contains(&executed), "{action} was carried out {executed} times: {calls:#?}");
-    }
-    Ok(())
+    let run = cluster.wait_for_failover(member).await?;
+    let regions = &mut cluster.regions;
+    regions.check_traffic(regions.active).await?;
+    let promotions = regions.database.role_changes(regions.active).await?;
+    ensure!(promotions == 1, "{promotions} promotions");
+    regions.wait_for_writes(Duration::ZERO).await?;
+    regions.check_loss(&run).await.map(drop)
 }

@@ -4,54 +4,35 @@
 use anyhow::{Context, Result, ensure};
 use kernel::model::{JournalEntry, JournalRecord};
 
-use super::{WAIT_TIMEOUT, epochs, leaders, other_members, wait_for_notice};
-use crate::fleet::daemon_cluster::{DaemonCluster, MEMBER_NAMES};
-use crate::fleet::eventually;
-use crate::fleet::inject::netns::Direction;
-use crate::fleet::kube::Kube;
+use super::daemons::{DaemonCluster, MEMBER_NAMES};
+use super::{WAIT_TIMEOUT, epochs, leaders, other_members, start_regions, wait_for_notice, wait_for_single_failover};
+use fleet::eventually;
+use fleet::inject::netns::{Direction, NamespacedNetwork};
+use fleet::servers::etcd::Etcd;
 
 const BOTH_DIRECTIONS: &[Direction] = &[Direction::ToStore, Direction::FromStore];
 
 /// Starts a cluster with each daemon in its own network. Returns it with the leader's index.
 async fn start_in_separate_networks() -> Result<(DaemonCluster, usize)> {
-    let mut cluster =
-        DaemonCluster::prepare_namespaced(env!("CARGO_BIN_EXE_failoverd"), Kube::fake().await?, &[]).await?;
-    (0..3).try_for_each(|member| cluster.start_member(member, None))?;
-    let leader = cluster.wait_until_settled().await?;
+    let (regions, etcd, netns) = tokio::try_join!(start_regions(), Etcd::start(3), NamespacedNetwork::start(3))?;
+    let mut cluster = DaemonCluster::prepare(regions, etcd, Some(netns)).await?;
+    let leader = cluster.start().await?;
     Ok((cluster, leader))
 }
 
 /// Waits until the journal shows the run as done by any member, and checks that nothing was done twice.
-async fn wait_for_failover_by_any_member(cluster: &DaemonCluster) -> Result<Vec<JournalRecord>> {
-    eventually(WAIT_TIMEOUT, "the run to be done", async || {
-        let copies = (0..3).map(|member| cluster.records(member)).collect::<Result<Vec<_>>>()?;
-        let is_run_end = |record: &&JournalRecord| matches!(&record.entry, JournalEntry::RunEnded { .. });
-        copies.iter().flatten().find(is_run_end).map(drop).context("no copy says so")
+async fn wait_for_failover_by_any_member(cluster: &mut DaemonCluster) -> Result<Vec<JournalRecord>> {
+    let is_run_end = |record: &JournalRecord| matches!(&record.entry, JournalEntry::RunEnded { .. });
+    let member = eventually(WAIT_TIMEOUT, "the run to end", async || {
+        let has_end = |member: &usize| cluster.records(*member).is_ok_and(|copy| copy.iter().any(is_run_end));
+        (0..3).find(has_end).context("no copy says so")
     })
     .await?;
+    wait_for_single_failover(cluster, member).await?;
     let journal = cluster.check_journals_agree().await?;
-    let ends: Vec<&JournalEntry> = journal
-        .iter()
-        .map(|record| &record.entry)
-        .filter(|entry| matches!(entry, JournalEntry::RunEnded { .. }))
-        .collect();
-    ensure!(ends.len() == 1 && format!("{ends:?}").contains("Done"), "{ends:?}");
     let started = journal.iter().filter(|record| matches!(record.entry, JournalEntry::RunStarted { .. })).count();
     ensure!(started == 1, "{started} runs");
-    eventually(WAIT_TIMEOUT, "the world to be as a failover leaves it", async || {
-        let differences = cluster.world.differences().await?;
-        ensure!(differences.is_empty(), "{differences:?}");
-        Ok(())
-    })
-    .await?;
-    let promoted = cluster.world.moto.calls_of("PromoteReadReplica").await?;
-    let promoted = promoted.iter().filter(|call| call.executed).count();
-    ensure!(promoted == 1, "promoted {promoted} times");
-    // Each epoch may write its own marker to the DNS record, but only once.
-    let routed = cluster.world.moto.calls_of("ChangeResourceRecordSets").await?;
-    let routed = routed.iter().filter(|call| call.executed).count();
-    let granted = epochs(&journal)?.len();
-    ensure!((1..=granted.max(1)).contains(&routed), "the record was set {routed} times under {granted} epochs");
+    epochs(&journal)?;
     Ok(journal)
 }
 
@@ -67,8 +48,8 @@ async fn ensure_packets_dropped(cluster: &DaemonCluster) -> Result<()> {
 async fn failover_completes_once_with_packet_loss_on_all_members() -> Result<()> {
     let (mut cluster, _) = start_in_separate_networks().await?;
     cluster.netns()?.set_packet_loss(25, BOTH_DIRECTIONS, &[0, 1, 2]).await?;
-    cluster.world.kill_primary();
-    wait_for_failover_by_any_member(&cluster).await?;
+    cluster.lose_region().await?;
+    wait_for_failover_by_any_member(&mut cluster).await?;
     ensure_packets_dropped(&cluster).await
 }
 
@@ -77,8 +58,8 @@ async fn failover_completes_once_with_packet_loss_on_all_members() -> Result<()>
 async fn failover_completes_once_with_packet_loss_on_leader() -> Result<()> {
     let (mut cluster, leader) = start_in_separate_networks().await?;
     cluster.netns()?.set_packet_loss(30, BOTH_DIRECTIONS, &[leader]).await?;
-    cluster.world.kill_primary();
-    wait_for_failover_by_any_member(&cluster).await?;
+    cluster.lose_region().await?;
+    wait_for_failover_by_any_member(&mut cluster).await?;
     ensure_packets_dropped(&cluster).await
 }
 
@@ -95,8 +76,8 @@ async fn check_one_way_partition(direction: Direction) -> Result<()> {
         })
         .await?;
     wait_for_notice(&cluster, &format!("{} is no longer the leader", MEMBER_NAMES[old])).await?;
-    cluster.world.kill_primary();
-    let journal = wait_for_failover_by_any_member(&cluster).await?;
+    cluster.lose_region().await?;
+    let journal = wait_for_failover_by_any_member(&mut cluster).await?;
     ensure!(leaders(&journal) == [MEMBER_NAMES[old], MEMBER_NAMES[new]], "{:?}", leaders(&journal));
     ensure_packets_dropped(&cluster).await?;
     cluster.netns()?.set_packet_loss(100, &[], &[]).await?;
@@ -129,8 +110,8 @@ async fn leader_reaching_only_the_store_hands_over() -> Result<()> {
     cluster.netns()?.close_gateways(old).await?;
     cluster.member(old).process.wait_log(WAIT_TIMEOUT, "is no longer the leader: all of its probes").await?;
     let new = cluster.wait_for_leader_among(&other_members(old)).await?;
-    cluster.world.kill_primary();
-    let journal = wait_for_failover_by_any_member(&cluster).await?;
+    cluster.lose_region().await?;
+    let journal = wait_for_failover_by_any_member(&mut cluster).await?;
     ensure!(leaders(&journal) == [MEMBER_NAMES[old], MEMBER_NAMES[new]], "{:?}", leaders(&journal));
     Ok(())
 }

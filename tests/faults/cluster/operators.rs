@@ -3,18 +3,17 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-#[cfg(feature = "crash-points")]
 use failoverd::store::etcd::JOURNAL_SCHEMA;
 use kernel::Command;
 use kernel::model::{JournalEntry, JournalRecord};
 use rustix::process::Signal;
 
-#[cfg(feature = "crash-points")]
-use super::other_members;
-use super::{WAIT_TIMEOUT, leaders, start_cluster, wait_for_outage, wait_for_single_failover};
-use crate::fleet::daemon_cluster::{DaemonCluster, MEMBER_NAMES};
-use crate::fleet::eventually;
-use crate::fleet::process::Failoverd;
+use super::daemons::{DaemonCluster, MEMBER_NAMES};
+use super::{
+    FAILOVER, WAIT_TIMEOUT, incident, leaders, other_members, start_cluster, wait_for_outage, wait_for_single_failover,
+};
+use fleet::eventually;
+use fleet::process::Failoverd;
 
 async fn run_cli(cluster: &DaemonCluster, member: usize, args: &[&str]) -> Result<(bool, String)> {
     let output = cluster.command(member, args).run(Duration::from_secs(30)).await?;
@@ -30,21 +29,22 @@ async fn command_to_follower_is_forwarded_and_audited() -> Result<()> {
     ensure!(succeeded && text.contains("paused"), "{text}");
     let (succeeded, text) = run_cli(&cluster, other_follower, &["resume"]).await?;
     ensure!(succeeded && text.contains("resumed"), "{text}");
-    cluster.world.kill_primary();
+    cluster.lose_region().await?;
     let status = cluster
         .wait_for_status(leader, "the question", |status| {
-            ensure!(format!("{:?}", status.scenarios[0].decision).contains("AskApproval"), "{:?}", status.scenarios[0]);
+            let decisions: Vec<_> = status.scenarios.iter().flat_map(|scenario| &scenario.decision).collect();
+            ensure!(format!("{decisions:?}").contains("AskApproval"), "{decisions:?}");
             Ok(())
         })
         .await?;
-    let incident = status.scenarios[0].incident.clone().context("an incident")?;
+    let asked = incident(&status)?;
     cluster
         .wait_for_status(follower, "the incident in the copy", |status| {
-            ensure!(status.scenarios[0].incident.as_ref() == Some(&incident));
+            ensure!(incident(status)? == asked);
             Ok(())
         })
         .await?;
-    let (succeeded, text) = run_cli(&cluster, follower, &["approve", incident.as_str(), "--yes"]).await?;
+    let (succeeded, text) = run_cli(&cluster, follower, &["approve", asked.as_str(), "--yes"]).await?;
     // On a loaded machine a vote on the standby may be stale. The run then starts after the next vote.
     ensure!(succeeded || text.contains("approved, valid for"), "{text}");
     wait_for_single_failover(&mut cluster, leader).await?;
@@ -58,8 +58,8 @@ async fn command_to_follower_is_forwarded_and_audited() -> Result<()> {
 async fn follower_serves_console_and_enforces_token_role() -> Result<()> {
     let mut cluster = start_cluster(&[("mode = \"auto\"", "mode = \"approve\"")]).await?;
     let leader = cluster.wait_for_leader().await?;
-    let (follower, listen) = ((leader + 1) % 3, format!("127.0.0.1:{}", crate::fleet::port()?));
-    let (url, http) = (format!("http://{listen}"), crate::fleet::http_client());
+    let (follower, listen) = ((leader + 1) % 3, format!("127.0.0.1:{}", fleet::port()?));
+    let (url, http) = (format!("http://{listen}"), fleet::http_client());
     for (key, value) in [("URL", url.as_str()), ("LISTEN", &listen), ("KEY__ENV", "CONSOLE_KEY")] {
         cluster.set_member_env(follower, &format!("FAILOVERD__CONSOLE__{key}"), value);
     }
@@ -124,7 +124,7 @@ async fn hand_over_goes_to_named_member() -> Result<()> {
     ensure!(succeeded && text.matches("follows").count() == 2 && text.matches("leads").count() == 1, "{text}");
     let (succeeded, text) = run_cli(&cluster, old, &["hand-over", "nobody"]).await?;
     ensure!(!succeeded && text.contains("there is no member nobody"), "{text}");
-    cluster.world.kill_primary();
+    cluster.lose_region().await?;
     wait_for_single_failover(&mut cluster, new).await?;
     ensure!(leaders(&cluster.check_journals_agree().await?) == [MEMBER_NAMES[old], MEMBER_NAMES[new]]);
     Ok(())
@@ -136,15 +136,10 @@ async fn hand_over_goes_to_named_member() -> Result<()> {
 async fn a_rolling_restart_in_an_outage_loses_nothing() -> Result<()> {
     let mut cluster = start_cluster(&[]).await?;
     let leader = cluster.wait_for_leader().await?;
-    cluster.world.kill_primary();
+    cluster.lose_region().await?;
     // Once the incident is open, the replication state is in the journal. If all three members restarted before any saw
     // the outage, they would not know that state and would hold.
-    cluster
-        .wait_for_status(leader, "the incident", |status| {
-            ensure!(status.scenarios[0].incident.is_some());
-            Ok(())
-        })
-        .await?;
+    cluster.wait_for_status(leader, "the incident", |status| incident(status).map(drop)).await?;
     for member in 0..3 {
         let status = cluster.member(member).process.terminate(Duration::from_secs(40)).await?;
         ensure!(status.success(), "{status}");
@@ -157,7 +152,6 @@ async fn a_rolling_restart_in_an_outage_loses_nothing() -> Result<()> {
 }
 
 /// Stops a member gracefully and restarts it as a version that reads the journal up to `schema`.
-#[cfg(feature = "crash-points")]
 async fn restart_with_schema(cluster: &mut DaemonCluster, member: usize, schema: u32) -> Result<()> {
     let status = cluster.member(member).process.terminate(Duration::from_secs(40)).await?;
     ensure!(status.success(), "{status}");
@@ -166,7 +160,6 @@ async fn restart_with_schema(cluster: &mut DaemonCluster, member: usize, schema:
 }
 
 /// The current binary simulates a later version by claiming to read a newer schema.
-#[cfg(feature = "crash-points")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make faults"]
 async fn rolling_upgrade_raises_schema_once_all_members_support_it() -> Result<()> {
@@ -184,13 +177,8 @@ async fn rolling_upgrade_raises_schema_once_all_members_support_it() -> Result<(
         cluster.etcd.value("/shop/schema").await? == JOURNAL_SCHEMA.to_string(),
         "one that is there cannot read more"
     );
-    cluster.world.kill_primary();
-    cluster
-        .wait_for_status(first, "the incident", |status| {
-            ensure!(status.scenarios[0].incident.is_some());
-            Ok(())
-        })
-        .await?;
+    cluster.lose_region().await?;
+    cluster.wait_for_status(first, "the incident", |status| incident(status).map(drop)).await?;
     restart_with_schema(&mut cluster, old, JOURNAL_SCHEMA + 1).await?;
     wait_for_single_failover(&mut cluster, first).await?;
     let output = cluster.command(first, &["hand-over", MEMBER_NAMES[second]]).run(WAIT_TIMEOUT).await?;
@@ -211,7 +199,6 @@ async fn rolling_upgrade_raises_schema_once_all_members_support_it() -> Result<(
 }
 
 /// One member claims to read only the previous format.
-#[cfg(feature = "crash-points")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cluster_writes_the_new_format_once_every_member_reads_it() -> Result<()> {
     use kernel::model::JournalFormat;
@@ -219,8 +206,7 @@ async fn cluster_writes_the_new_format_once_every_member_reads_it() -> Result<()
     let is_typed = |record: &JournalRecord| record.format() == JournalFormat::Typed;
     let mut cluster = super::prepare_cluster(&[]).await?;
     cluster.set_member_env(2, failoverd::store::crash::SCHEMA, "3");
-    (0..3).try_for_each(|member| cluster.start_member(member, None))?;
-    cluster.wait_until_settled().await?;
+    cluster.start().await?;
     // A member that is away may return with its old version.
     cluster.kill9(2);
     let leader = cluster.wait_for_leader_among(&[0, 1]).await?;
@@ -251,15 +237,16 @@ async fn cluster_writes_the_new_format_once_every_member_reads_it() -> Result<()
 async fn two_operators_at_two_members_start_one_run() -> Result<()> {
     let mut cluster = start_cluster(&[]).await?;
     let leader = cluster.wait_for_leader().await?;
-    let failover = Command::Failover { scenario: "regional-outage".into(), allow_data_loss: None };
-    cluster.world.kill_primary();
+    let failover = Command::Failover { scenario: FAILOVER.into(), allow_data_loss: None };
+    cluster.lose_region().await?;
     wait_for_outage(&mut cluster, &[leader]).await?;
     let (follower, other_follower) = ((leader + 1) % 3, (leader + 2) % 3);
     let clients =
         [follower, other_follower].map(|member| cluster.members[member].as_ref().map(|member| member.client.clone()));
     let [Some(first), Some(second)] = clients else { anyhow::bail!("both run") };
     let (first, second) = tokio::join!(first.command(&failover), second.command(&failover));
-    ensure!(first.is_err() || second.is_err(), "{first:?} {second:?}");
+    // The later one is told of the run that is under way.
+    ensure!(first.is_ok() || second.is_ok(), "{first:?} {second:?}");
     wait_for_single_failover(&mut cluster, leader).await?;
     let journal = cluster.check_journals_agree().await?;
     let started = journal.iter().filter(|record| matches!(record.entry, JournalEntry::RunStarted { .. })).count();
@@ -299,8 +286,7 @@ async fn every_member_follows_the_roles_of_a_target() -> Result<()> {
     );
     std::fs::create_dir_all(cluster.dir().join("conf.d"))?;
     std::fs::write(cluster.dir().join("conf.d/ledger.toml"), text)?;
-    (0..3).try_for_each(|member| cluster.start_member(member, None))?;
-    let leader = cluster.wait_until_settled().await?;
+    let leader = cluster.start().await?;
     let (succeeded, text) = run_cli(&cluster, leader, &["execute", "swap", "--yes"]).await?;
     ensure!(succeeded, "{text}");
     for member in 0..3 {

@@ -5,11 +5,11 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
+use super::daemons::MEMBER_NAMES;
 use super::{WAIT_TIMEOUT, prepare_cluster, start_cluster, wait_for_notice};
-use crate::fleet::daemon_cluster::MEMBER_NAMES;
-use crate::fleet::process::Failoverd;
-use crate::fleet::servers::etcd::Etcd;
-use crate::fleet::{eventually, port};
+use fleet::process::Failoverd;
+use fleet::servers::etcd::Etcd;
+use fleet::{eventually, port};
 
 /// Runs the output of `cluster init` on three loopback addresses, changing only its directories.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -110,8 +110,7 @@ fn read_relocated(member_dir: &str, file: &str) -> Result<String> {
 async fn member_with_new_disk_gets_records_trimmed_from_etcd() -> Result<()> {
     let mut cluster = prepare_cluster(&[]).await?;
     cluster.set_env("FAILOVERD__ETCD__KEEP_RECORDS", "5");
-    (0..3).try_for_each(|member| cluster.start_member(member, None))?;
-    let leader = cluster.wait_until_settled().await?;
+    let leader = cluster.start().await?;
     for _ in 0..250 {
         cluster.member(leader).client.command(&kernel::Command::Resume).await?;
     }

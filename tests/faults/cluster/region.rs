@@ -4,27 +4,42 @@ use anyhow::{Result, ensure};
 use kernel::model::{JournalEntry, RunResult};
 use rustix::process::Signal;
 
-use super::{WAIT_TIMEOUT, epochs, other_members, start_cluster};
-use crate::fleet::eventually;
-use crate::fleet::services::services_config;
+use super::daemons::DaemonCluster;
+use super::{WAIT_TIMEOUT, epochs, other_members};
+use fleet::eventually;
+use fleet::servers::etcd::Etcd;
+use fleet::two_way::database::REGIONS;
+use fleet::two_way::pairs::RedisPair;
+use fleet::two_way::{Layout, Regions, route53_part};
 
 const SERVICES: usize = 20;
 
-/// Returns the configuration of the services. Each plan posts to the chat that its service has moved.
-fn config() -> String {
-    let request = |service| format!(r#"url = {{ env = "CHAT_WEBHOOK" }}, body = "s{service} has moved.""#);
-    // The leader must freeze during the wait. A post that is in flight then has an unknown outcome, and stops its run.
-    services_config(SERVICES, "P0", "6s", request) + "[notify.critical]"
+fn record(service: usize) -> String {
+    format!("s{service}.shop.example")
+}
+
+/// Declares the services, without a database. Each waits before its traffic moves, and the leader freezes meanwhile.
+fn declare(Layout { health, zone, .. }: &Layout) -> String {
+    let declaration = |service| {
+        format!(
+            "[services.s{service}]\nregions = {REGIONS:?}\nrto = \"5m\"\nconfirm_for = \"1s\"\nhealth = {health}\n{}\n\
+             steps.wait = {{ stage = \"before_traffic\", wait = \"6s\" }}\n",
+            route53_part(zone, &record(service))
+        )
+    };
+    (0..SERVICES).map(declaration).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn successor_finishes_twenty_runs_of_frozen_leader() -> Result<()> {
-    let mut cluster = start_cluster(&[("[notify.critical]", config().leak())]).await?;
-    let old = cluster.wait_for_leader().await?;
-    cluster.world.kill_primary();
+    let regions = Regions::start(Box::new(RedisPair::start().await?), (0..SERVICES).map(record).collect()).await?;
+    let mut cluster = DaemonCluster::prepare(regions, Etcd::start(3).await?, None).await?;
+    cluster.configure(&[("[notify.chat]", (declare(&cluster.regions.layout) + "[notify.chat]").leak())])?;
+    let old = cluster.start().await?;
+    cluster.lose_region().await?;
     cluster
         .wait_for_status(old, "all runs to be active", |status| {
-            ensure!(status.runs.len() == SERVICES + 1, "{} runs", status.runs.len());
+            ensure!(status.runs.len() >= SERVICES, "{} runs", status.runs.len());
             Ok(())
         })
         .await?;
@@ -45,11 +60,5 @@ async fn successor_finishes_twenty_runs_of_frozen_leader() -> Result<()> {
     let started = journal.iter().filter(|record| matches!(record.entry, JournalEntry::RunStarted { .. })).count();
     ensure!(started == SERVICES + 1, "{started} runs were begun");
     epochs(&journal)?;
-    let requests = cluster.world.chat.recorded_requests();
-    for service in 0..SERVICES {
-        let text = format!("s{service} has moved.");
-        let count = requests.iter().filter(|requests| requests.body == text).count();
-        ensure!(count == 1, "{text} {count} times");
-    }
-    Ok(())
+    cluster.regions.check_traffic(1).await
 }

@@ -1,30 +1,33 @@
 //! etcd is down during an outage, and an operator fails over with `--without-cluster`.
 
 use anyhow::{Result, ensure};
-use kernel::model::{Decision, HoldReason, JournalEntry};
+use kernel::model::JournalEntry;
 
-use super::{WAIT_TIMEOUT, epochs, start_cluster, wait_for_notice, wait_for_outage, wait_for_single_failover};
-use crate::fleet::daemon_cluster::{DaemonCluster, MEMBER_NAMES};
-use crate::fleet::eventually;
-use crate::fleet::inject::proxy::Mode;
-use crate::fleet::process::ProcessOutput;
+use super::daemons::{DaemonCluster, MEMBER_NAMES};
+use super::{
+    FAILOVER, WAIT_TIMEOUT, epochs, start_cluster, wait_for_notice, wait_for_outage, wait_for_single_failover,
+};
+use fleet::eventually;
+use fleet::inject::proxy::Mode;
+use fleet::process::ProcessOutput;
+use fleet::two_way::database::REGIONS;
 
 async fn standalone_failover(cluster: &DaemonCluster, index: usize) -> Result<ProcessOutput> {
-    let args = ["failover", "regional-outage", "--yes", "--without-cluster", "--allow-data-loss", "5m"];
+    let args = ["failover", FAILOVER, "--yes", "--without-cluster", "--allow-data-loss", "5m"];
     cluster.command(index, &args).run(WAIT_TIMEOUT).await
 }
 
 /// Stops etcd and starts a standalone run. Returns the cluster and the index of the member that runs it.
-async fn start_standalone_run(edits: &[crate::fleet::daemon_cluster::Edit]) -> Result<(DaemonCluster, usize)> {
+async fn start_standalone_run(edits: &[crate::fixture::Edit]) -> Result<(DaemonCluster, usize)> {
     let mut cluster = start_cluster(edits).await?;
     let index = cluster.wait_for_leader().await?;
     (0..3).for_each(|node| cluster.etcd.kill9(node));
     for name in MEMBER_NAMES {
         wait_for_notice(&cluster, &format!("{name} cannot use the state store")).await?;
     }
-    cluster.world.kill_primary();
+    cluster.lose_region().await?;
     wait_for_outage(&mut cluster, &[0, 1, 2]).await?;
-    let plain = cluster.command((index + 1) % 3, &["failover", "regional-outage", "--yes"]).run(WAIT_TIMEOUT).await?;
+    let plain = cluster.command((index + 1) % 3, &["failover", FAILOVER, "--yes"]).run(WAIT_TIMEOUT).await?;
     ensure!(plain.stderr.contains("--without-cluster"), "{plain:?}");
     let output = standalone_failover(&cluster, index).await?;
     ensure!(output.status.success() && !output.stderr.contains("not told"), "{output:?}");
@@ -40,8 +43,8 @@ async fn wait_for_run_adopted(cluster: &mut DaemonCluster) -> Result<()> {
     let leader = cluster.wait_for_leader().await?;
     cluster
         .wait_for_status(leader, "the run to count", |status| {
-            let decision = &status.scenarios[0].decision;
-            ensure!(matches!(decision, Some(Decision::Hold(HoldReason::AlreadyRun { .. }))), "{decision:?}");
+            let placements = &status.placements;
+            ensure!(placements.iter().any(|placement| placement.active.as_str() == REGIONS[1]), "{placements:?}");
             Ok(())
         })
         .await?;
@@ -72,10 +75,8 @@ async fn standalone_run_is_adopted_and_not_repeated() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn standalone_run_survives_crash_and_wiped_etcd() -> Result<()> {
-    let gate = (
-        "[plans.failover.steps.promote]\n",
-        "[plans.failover.steps.gate]\nwait = \"15s\"\n[plans.failover.steps.promote]\nafter = [\"gate\"]\n",
-    );
+    let gate =
+        ("[notify.chat]", "[services.shop.steps.gate]\nstage = \"before_promotion\"\nwait = \"15s\"\n[notify.chat]");
     let (mut cluster, index) = start_standalone_run(&[gate]).await?;
     cluster.kill9(index);
     for member in 0..3 {

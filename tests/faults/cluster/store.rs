@@ -8,13 +8,13 @@ use kernel::model::JournalEntry;
 use kernel::report::view::StatusView;
 use rustix::process::Signal;
 
+use super::daemons::{DaemonCluster, MEMBER_NAMES};
 use super::{
     WAIT_TIMEOUT, chat_subjects, epochs, leaders, other_members, prepare_cluster, start_cluster, wait_for_notice,
     wait_for_outage, wait_for_single_failover,
 };
-use crate::fleet::daemon_cluster::{DaemonCluster, MEMBER_NAMES};
-use crate::fleet::eventually;
-use crate::fleet::inject::proxy::Mode;
+use fleet::eventually;
+use fleet::inject::proxy::Mode;
 
 /// Waits until every member reports that it is not the leader.
 pub(super) async fn wait_for_no_leader(cluster: &mut DaemonCluster) -> Result<()> {
@@ -41,7 +41,7 @@ async fn loss_of_one_etcd_node_has_no_effect() -> Result<()> {
         } else {
             cluster.etcd.kill9(0);
         }
-        cluster.world.kill_primary();
+        cluster.lose_region().await?;
         // If the lost node was etcd's leader, the daemon's lease may have expired meanwhile.
         let leader =
             if leaders(&cluster.records(leader)?).len() > 1 { cluster.wait_for_leader().await? } else { leader };
@@ -64,7 +64,7 @@ async fn etcd_quorum_loss_blocks_runs_and_pages() -> Result<()> {
     for name in MEMBER_NAMES {
         wait_for_notice(&cluster, &format!("{name} cannot use the state store")).await?;
     }
-    cluster.world.kill_primary();
+    cluster.lose_region().await?;
     // The members keep probing.
     wait_for_outage(&mut cluster, &[0, 1, 2]).await?;
     for index in 0..3 {
@@ -96,7 +96,7 @@ async fn etcd_compaction_and_full_restart_lose_nothing() -> Result<()> {
         cluster.etcd.wait_healthy(index).await?;
     }
     let leader = cluster.wait_for_leader().await?;
-    cluster.world.kill_primary();
+    cluster.lose_region().await?;
     wait_for_single_failover(&mut cluster, leader).await?;
     cluster.check_journals_agree().await.map(drop)
 }
@@ -117,7 +117,7 @@ async fn wait_for_copies(cluster: &DaemonCluster) -> Result<()> {
 async fn wiped_etcd_is_restored_from_member_copies() -> Result<()> {
     let mut cluster = start_cluster(&[]).await?;
     let leader = cluster.wait_for_leader().await?;
-    cluster.world.kill_primary();
+    cluster.lose_region().await?;
     wait_for_single_failover(&mut cluster, leader).await?;
     wait_for_copies(&cluster).await?;
     cluster.etcd.ctl(&["del", "--prefix", "/shop/"]).await?;
@@ -136,7 +136,7 @@ async fn restored_etcd_gets_leader_once_all_members_run() -> Result<()> {
     let mut cluster = start_cluster(&[]).await?;
     let first = cluster.wait_for_leader().await?;
     let snapshot = save_snapshot(&cluster).await?;
-    cluster.world.kill_primary();
+    cluster.lose_region().await?;
     wait_for_single_failover(&mut cluster, first).await?;
     for _ in 0..40 {
         cluster.etcd.ctl(&["put", "other", "key"]).await?;
@@ -167,7 +167,7 @@ async fn run_known_only_to_dead_leader_is_not_repeated_after_restore() -> Result
         wait_for_notice(&cluster, &format!("{} cannot use the state store", MEMBER_NAMES[*index])).await?;
     }
     let snapshot = save_snapshot(&cluster).await?;
-    cluster.world.kill_primary();
+    cluster.lose_region().await?;
     wait_for_single_failover(&mut cluster, first).await?;
     cluster.kill9(first);
     cluster.etcd.restore(&snapshot).await?;
@@ -208,15 +208,15 @@ async fn lossless_restore_does_not_block_later_elections() -> Result<()> {
     cluster.wait_for_leader().await?;
     cluster.kill9(first);
     let next = cluster.wait_for_leader_among(&other_members(first)).await?;
-    cluster.world.kill_primary();
+    cluster.lose_region().await?;
     wait_for_single_failover(&mut cluster, next).await
 }
 
 async fn save_snapshot(cluster: &DaemonCluster) -> Result<String> {
     let snapshot = cluster.dir().join("snapshot").display().to_string();
-    let mut save = crate::fleet::child::command("etcdctl");
+    let mut save = fleet::child::command("etcdctl");
     save.args(["--endpoints", &format!("127.0.0.1:{}", cluster.etcd.port(0)), "snapshot", "save", &snapshot]);
-    crate::fleet::child::run(save, WAIT_TIMEOUT).await?;
+    fleet::child::run(save, WAIT_TIMEOUT).await?;
     Ok(snapshot)
 }
 
@@ -230,7 +230,7 @@ async fn wiped_etcd_has_no_leader_while_a_member_is_down() -> Result<()> {
     cluster.kill9(2);
     cluster.etcd.ctl(&["del", "--prefix", "/shop/"]).await?;
     wait_for_notice(&cluster, "once all of [members] run").await?;
-    cluster.world.kill_primary();
+    cluster.lose_region().await?;
     tokio::time::sleep(Duration::from_secs(3)).await;
     for index in 0..2 {
         ensure!(cluster.member(index).client.runs().await?.is_empty());
@@ -263,7 +263,7 @@ async fn new_journal_starts_only_after_all_members_report_empty() -> Result<()> 
     wait_for_notice(&cluster, "new, or wiped?").await?;
     cluster.start_member(0, None)?;
     let leader = cluster.wait_until_settled().await?;
-    cluster.world.kill_primary();
+    cluster.lose_region().await?;
     wait_for_single_failover(&mut cluster, leader).await
 }
 
@@ -322,7 +322,7 @@ async fn members_started_before_etcd_wait_for_it() -> Result<()> {
         cluster.etcd.relaunch(index)?;
     }
     let leader = cluster.wait_until_settled().await?;
-    cluster.world.kill_primary();
+    cluster.lose_region().await?;
     wait_for_single_failover(&mut cluster, leader).await
 }
 
@@ -332,7 +332,7 @@ async fn full_etcd_pages_with_remedy_and_recovers() -> Result<()> {
     let mut cluster = start_cluster(&[]).await?;
     let leader = cluster.wait_for_leader().await?;
     cluster.etcd.exhaust_quota().await?;
-    cluster.world.kill_primary();
+    cluster.lose_region().await?;
     wait_for_notice(&cluster, &format!("{} is no longer the leader", MEMBER_NAMES[leader])).await?;
     for other in other_members(leader) {
         wait_for_notice(&cluster, &format!("{} cannot use the state store: it is full", MEMBER_NAMES[other])).await?;

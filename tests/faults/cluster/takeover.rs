@@ -1,126 +1,197 @@
-//! The leader exits or freezes during a run. Its successor finishes the run from observed state, and the old leader's
-//! in-flight calls change nothing.
+//! The leader dies or freezes during a move of a declared service. Its successor finishes the run from what it observes,
+//! and a call that the old leader still sends changes nothing.
 
-use std::time::Duration;
-
-use anyhow::{Result, ensure};
-use kernel::model::{JournalEntry, JournalRecord};
+use anyhow::{Context, Result, ensure};
+use async_trait::async_trait;
+use fleet::daemon::Daemon;
+use fleet::eventually;
+use fleet::process::Failoverd;
+use fleet::two_way::Regions;
+use fleet::two_way::database::Fault;
 use rustix::process::Signal;
 
-use super::{WAIT_TIMEOUT, epochs, leaders, start_with_crash_point, wait_for_single_failover};
-use crate::fleet::daemon_cluster::{DaemonCluster, MEMBER_NAMES};
+use super::daemons::{DaemonCluster, MEMBER_NAMES};
+use super::{WAIT_TIMEOUT, epochs, other_members, prepare_cluster, start_cluster, wait_for_single_failover};
+use crate::durability::moves::{Begun, Daemons, Move, crash_at_every, crash_in_each_move, explain, wait_until_ready};
 
-/// Starts an outage in a cluster whose first member leads and will reach the crash point `point`.
-async fn outage_at(point: &str) -> Result<DaemonCluster> {
-    let mut cluster = start_with_crash_point(point).await?;
-    cluster.world.kill_primary();
-    Ok(cluster)
+/// The shortest move has two calls.
+const FEWEST_PERMITS: u32 = 2;
+/// It has a start, an end, and an intent and an outcome for each call.
+const FEWEST_WRITES: u32 = 6;
+
+/// A cluster, and the member that leads it or is about to.
+struct Led {
+    cluster: DaemonCluster,
+    leader: usize,
 }
 
-/// Returns true if leadership passed from the first member to another. On a stalled machine it may pass more than once.
-fn leadership_moved(journal: &[JournalRecord]) -> bool {
-    let names = leaders(journal);
-    names.iter().any(|name| name == "a") && names.last().is_some_and(|name| name != "a")
+impl Led {
+    async fn start() -> Result<Self> {
+        let mut cluster = prepare_cluster(&[]).await?;
+        Ok(Self { leader: cluster.start().await?, cluster })
+    }
+
+    /// Checks that the members' journals agree, and that no epoch was granted twice.
+    async fn finish(self) -> Result<()> {
+        epochs(&self.cluster.check_journals_agree().await?).map(drop)
+    }
 }
 
-async fn killed_at(point: &str) -> Result<()> {
-    let mut cluster = outage_at(point).await?;
-    cluster.member(0).process.wait_exit(WAIT_TIMEOUT).await?;
-    cluster.members[0] = None;
-    let new = cluster.wait_for_leader_among(&[1, 2]).await?;
-    wait_for_single_failover(&mut cluster, new).await?;
-    // The old leader restarts as a follower.
-    cluster.start_member(0, None)?;
-    ensure!(cluster.wait_for_leader().await? != 0);
-    let journal = cluster.check_journals_agree().await?;
-    ensure!(leadership_moved(&journal), "{point}: {:?}", leaders(&journal));
-    let started = journal.iter().filter(|record| matches!(record.entry, JournalEntry::RunStarted { .. })).count();
-    ensure!(started == 1, "{point}: {started} runs");
-    epochs(&journal).map(drop)
-}
+#[async_trait(?Send)]
+impl Daemons for Led {
+    fn parts(&mut self) -> (&mut Daemon, &mut Regions) {
+        (self.cluster.members[self.leader].as_mut().expect("it was started"), &mut self.cluster.regions)
+    }
 
-macro_rules! killed_at {
-    ($($(#[$more:meta])* $name:ident: $point:literal),* $(,)?) => {
-        $(
-            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-            $(#[$more])*
-            async fn $name() -> Result<()> {
-                killed_at($point).await
-            }
-        )*
-    };
-}
+    fn command(&self, arguments: &[&str]) -> Failoverd {
+        self.cluster.command(self.leader, arguments)
+    }
 
-killed_at! {
-    #[ignore = "make faults"]
-    leader_killed_before_run_start_is_replicated: "before:run_started",
-    #[ignore = "make faults"]
-    leader_killed_after_run_start_is_replicated: "after:run_started",
-    #[ignore = "make faults"]
-    leader_killed_before_first_intent_is_replicated: "before:step_intent",
-    #[ignore = "make faults"]
-    leader_killed_after_intent: "after:step_intent:2",
-    #[ignore = "make faults"]
-    leader_killed_between_permit_and_call: "permitted:2",
-    leader_killed_after_promotion: "done:apply:promote",
-    #[ignore = "make faults"]
-    leader_killed_after_route_change: "done:apply:route",
-    #[ignore = "make faults"]
-    leader_killed_before_run_end_is_replicated: "before:run_ended",
-}
-
-/// The leader freezes between a permit check and its call until a successor has finished the run. It then resumes and
-/// makes the stale call.
-async fn frozen_at(permit: u32) -> Result<()> {
-    let mut cluster = outage_at(&format!("stop@permitted:{permit}")).await?;
-    let new = cluster.wait_for_leader_among(&[1, 2]).await?;
-    wait_for_single_failover(&mut cluster, new).await?;
-    let promotions = executed_calls(&cluster, "PromoteReadReplica").await?;
-    let changes = executed_calls(&cluster, "ChangeResourceRecordSets").await?;
-    cluster.member(0).process.signal(Signal::CONT)?;
-    cluster
-        .wait_for_status(0, "it to follow another one", |status| {
-            let members = status.members.clone().unwrap();
-            ensure!(members.leader.as_ref().is_some_and(|leader| leader.as_str() != MEMBER_NAMES[0]), "{members:?}");
+    async fn arm(&mut self, point: &str) -> Result<()> {
+        let (cluster, next) = (&mut self.cluster, (self.leader + 1) % 3);
+        // It may be the one that has just been restarted, and not yet handle the signal.
+        cluster.member(next).process.terminate(WAIT_TIMEOUT).await?;
+        cluster.start_member(next, Some(point))?;
+        let old = cluster.wait_for_leader().await?;
+        self.leader = next;
+        eventually(WAIT_TIMEOUT, "the hand-over", async || {
+            let output = cluster.command(old, &["hand-over", MEMBER_NAMES[next]]).run(WAIT_TIMEOUT).await?;
+            ensure!(output.status.success() || !cluster.member(next).process.is_running(), "{output:?}");
             Ok(())
         })
-        .await?;
-    // A graceful shutdown waits for the in-flight call to finish.
-    let status = cluster.member(0).process.terminate(Duration::from_secs(40)).await?;
-    ensure!(status.success(), "{status}");
-    ensure!(executed_calls(&cluster, "PromoteReadReplica").await? == promotions, "promoted again");
-    ensure!(executed_calls(&cluster, "ChangeResourceRecordSets").await? == changes, "the record was written again");
-    let differences = cluster.world.differences().await?;
-    ensure!(differences.is_empty(), "{differences:?}");
-    let journal = cluster.check_journals_agree().await?;
-    ensure!(leadership_moved(&journal), "{:?}", leaders(&journal));
-    let epochs = epochs(&journal)?;
+        .await
+    }
+
+    async fn replace(&mut self) -> Result<()> {
+        let (old, process) = (self.leader, &mut self.cluster.member(self.leader).process);
+        if process.is_running() {
+            process.terminate(WAIT_TIMEOUT).await?;
+        }
+        self.leader = self.cluster.wait_for_leader_among(&other_members(old)).await?;
+        self.cluster.start_member(old, None)
+    }
+
+    /// The other members have watched all the time.
+    fn may_be_unaware_of_the_outage(&self) -> Result<bool> {
+        Ok(false)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn successor_finishes_each_move_of_a_killed_leader() -> Result<()> {
+    let mut led = Led::start().await?;
+    crash_in_each_move(&mut led, ["done:apply:promote-redis", "done:apply:rejoin-redis", "permitted:2"]).await?;
+    led.finish().await
+}
+
+async fn kill_at_every(point: &str, at_least: u32) -> Result<()> {
+    let mut led = Led::start().await?;
+    crash_at_every(&mut led, |number| format!("{point}:{number}"), at_least).await?;
+    led.finish().await
+}
+
+/// This is also the moment after each call.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make faults"]
+async fn leader_is_killed_before_every_write() -> Result<()> {
+    kill_at_every("cluster:before", FEWEST_WRITES).await
+}
+
+/// The record is then in etcd, and not in the leader's own copy.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make faults"]
+async fn leader_is_killed_after_every_write() -> Result<()> {
+    kill_at_every("cluster:after", FEWEST_WRITES).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make faults"]
+async fn leader_is_killed_at_every_permit() -> Result<()> {
+    kill_at_every("permitted", FEWEST_PERMITS).await
+}
+
+fn is_frozen(pid: i32) -> bool {
+    std::fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(|status| status.contains("T (stopped)"))
+}
+
+/// The leader freezes between a permit and its call until a successor has finished the move. It then resumes and sends
+/// the stale call. Returns false if the move has no such permit.
+async fn freeze_during(led: &mut Led, kind: Move, permit: u32) -> Result<bool> {
+    led.arm(&format!("stop@permitted:{permit}")).await?;
+    wait_until_ready(led, kind).await?;
+    let (old, mut begun) = (led.leader, Begun::start(led, kind).await?);
+    let pid = led.parts().0.process.pid();
+    let has_frozen = eventually(WAIT_TIMEOUT, "the freeze, or the end of the run", async || {
+        tokio::select! {
+            frozen = fleet::wait_until(WAIT_TIMEOUT, "the freeze", async || is_frozen(pid)) => frozen.map(|()| true),
+            done = begun.check_done(led) => done.map(|_| false),
+        }
+    })
+    .await?;
+    if !has_frozen {
+        led.cluster.kill9(old);
+    }
+    led.leader = led.cluster.wait_for_leader_among(&other_members(old)).await?;
+    begun.finish(led).await?;
+    if has_frozen {
+        led.cluster.member(old).process.signal(Signal::CONT)?;
+        ensure!(led.cluster.wait_for_leader().await? != old, "it has taken the lead back");
+        // A graceful shutdown waits for the call that is in flight.
+        led.cluster.member(old).shut_down().await?;
+    }
+    led.cluster.start_member(old, None)?;
+    let regions = &mut led.cluster.regions;
+    regions.check_traffic(regions.active).await?;
+    regions.wait_for_writes(std::time::Duration::ZERO).await?;
+    regions.check_no_loss().await?;
+    Ok(has_frozen)
+}
+
+/// Freezes the leader at this permit of each move. Returns the number of moves that have it.
+async fn freeze_in_each_move(led: &mut Led, permit: u32) -> Result<usize> {
+    let mut freezes = 0;
+    for kind in Move::CYCLE {
+        let result = freeze_during(led, kind, permit).await;
+        freezes += usize::from(explain(led, result).await.with_context(|| format!("{kind:?}, permit {permit}"))?);
+    }
+    Ok(freezes)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_frozen_at_second_permit_changes_nothing_on_resume() -> Result<()> {
+    let mut led = Led::start().await?;
+    let result = freeze_during(&mut led, Move::Failover, 2).await;
+    ensure!(explain(&mut led, result).await?, "it did not freeze");
+    let epochs = epochs(&led.cluster.check_journals_agree().await?)?;
     ensure!(epochs.len() >= 2, "the run was taken over under an epoch of its own: {epochs:?}");
     Ok(())
 }
 
-async fn executed_calls(cluster: &DaemonCluster, action: &str) -> Result<usize> {
-    Ok(cluster.world.moto.calls_of(action).await?.iter().filter(|call| call.executed).count())
+/// Each move also shows that the stale call of the one before it has left no harm.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make faults"]
+async fn leader_is_frozen_at_every_permit() -> Result<()> {
+    let (mut led, mut permit) = (Led::start().await?, 1);
+    while freeze_in_each_move(&mut led, permit).await? > 0 {
+        permit += 1;
+    }
+    ensure!(permit > FEWEST_PERMITS, "no move has permit {permit}");
+    led.finish().await
 }
 
-macro_rules! frozen_at {
-    ($($(#[$more:meta])* $name:ident: $permit:literal),* $(,)?) => {
-        $(
-            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-            $(#[$more])*
-            async fn $name() -> Result<()> {
-                frozen_at($permit).await
-            }
-        )*
-    };
-}
-
-frozen_at! {
-    #[ignore = "make faults"]
-    leader_frozen_at_first_permit_changes_nothing_on_resume: 1,
-    leader_frozen_at_second_permit_changes_nothing_on_resume: 2,
-    #[ignore = "make faults"]
-    leader_frozen_at_third_permit_changes_nothing_on_resume: 3,
-    #[ignore = "make faults"]
-    leader_frozen_at_fourth_permit_changes_nothing_on_resume: 4,
+/// The old primary and the old leader are only frozen, and both resume after the failover.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make faults"]
+async fn frozen_primary_and_frozen_leader_resume_after_the_failover() -> Result<()> {
+    let mut cluster = start_cluster(&[]).await?;
+    let old = cluster.wait_for_leader().await?;
+    cluster.member(old).process.signal(Signal::STOP)?;
+    cluster.regions.lose_active(Fault::Freeze).await?;
+    let new = cluster.wait_for_leader_among(&other_members(old)).await?;
+    wait_for_single_failover(&mut cluster, new).await?;
+    cluster.member(old).process.signal(Signal::CONT)?;
+    cluster.regions.recover(Fault::Freeze).await?;
+    cluster.wait_until_settled().await?;
+    cluster.regions.check_no_loss().await?;
+    epochs(&cluster.check_journals_agree().await?).map(drop)
 }

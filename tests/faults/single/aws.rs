@@ -6,12 +6,13 @@ use kernel::event::Command;
 use kernel::model::StepName;
 use kernel::report::view::StepStateView;
 
-use super::{ensure_unchanged, retry, wait_for_failover, wait_for_page, wait_for_stop};
+use super::{ensure_unchanged, retry, wait_for_page, wait_for_stop};
 use crate::deploy::{is_for_readiness, shipped_policy_actions};
-use crate::fixture::{DaemonFixture, WAIT_TIMEOUT, find_step};
-use crate::fleet::aws::moto::{Call, Fault, FaultKind};
-use crate::fleet::wait_until;
-use crate::fleet::world::{BACKUP, PRIMARY};
+use crate::fixture::DaemonFixture;
+use fleet::aws::moto::{Call, Fault, FaultKind};
+use fleet::daemon::{WAIT_TIMEOUT, find_step};
+use fleet::wait_until;
+use fleet::world::{BACKUP, PRIMARY};
 
 /// Deletes the plan's replica.
 async fn delete_replica(rig: &DaemonFixture) {
@@ -36,7 +37,7 @@ async fn transient_aws_errors_are_retried() {
         rig.world.moto.inject_fault(Fault::new(kind).action(action).times(times)).await.unwrap();
     }
     let mut daemon = rig.start_outage().await.unwrap();
-    wait_for_failover(&rig, &mut daemon).await.unwrap();
+    rig.wait_for_failover(&mut daemon).await.unwrap();
     for (action, expected_calls) in [("PromoteReadReplica", 3), ("ChangeResourceRecordSets", 3)] {
         let calls = rig.world.moto.calls_of(action).await.unwrap();
         assert_eq!(calls.len(), expected_calls, "{action}: {calls:#?}");
@@ -58,29 +59,26 @@ async fn transient_aws_errors_are_retried() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failed_promotion_stops_run_until_fixed() {
     let mut rig = DaemonFixture::start(&[]).await.unwrap();
-    rig.world.save_snapshot().await.unwrap();
-
-    rig.reset().await.unwrap();
     rig.world.moto.inject_fault(Fault::new(FaultKind::AccessDenied).action("PromoteReadReplica")).await.unwrap();
     let mut daemon = rig.start_outage().await.unwrap();
     wait_for_stop(&rig, &mut daemon, "promote", &["AccessDenied", "PromoteReadReplica"]).await.unwrap();
     ensure_unchanged(&rig.world).await.unwrap();
     rig.world.moto.clear_faults().await.unwrap();
     retry(&daemon, "promote").await.unwrap();
-    wait_for_failover(&rig, &mut daemon).await.unwrap();
+    rig.wait_for_failover(&mut daemon).await.unwrap();
     daemon.shut_down().await.unwrap();
 
-    rig.reset().await.unwrap();
+    rig = DaemonFixture::start(&[]).await.unwrap();
     delete_replica(&rig).await;
     let mut daemon = rig.start_outage().await.unwrap();
     wait_for_stop(&rig, &mut daemon, "promote", &["shop-replica", "DBInstanceNotFound"]).await.unwrap();
     ensure_unchanged(&rig.world).await.unwrap();
     rig.world.moto.create_replica(BACKUP, "shop-replica", PRIMARY, "shop").await.unwrap();
     retry(&daemon, "promote").await.unwrap();
-    wait_for_failover(&rig, &mut daemon).await.unwrap();
+    rig.wait_for_failover(&mut daemon).await.unwrap();
     daemon.shut_down().await.unwrap();
 
-    rig.reset().await.unwrap();
+    rig = DaemonFixture::start(&[]).await.unwrap();
     delete_replica(&rig).await;
     rig.world.moto.create_db(PRIMARY, "billing").await.unwrap();
     rig.world.moto.create_replica(BACKUP, "shop-replica", PRIMARY, "billing").await.unwrap();
@@ -110,7 +108,7 @@ async fn manually_promoted_replica_is_not_promoted_again() {
     .await
     .unwrap();
     rig.world.moto.clear_faults().await.unwrap();
-    let run = wait_for_failover(&rig, &mut daemon).await.unwrap();
+    let run = rig.wait_for_failover(&mut daemon).await.unwrap();
     assert_eq!(find_step(&run, "promote").state, StepStateView::AlreadyDone);
     assert!(rig.world.moto.calls_of("PromoteReadReplica").await.unwrap().is_empty());
     daemon.shut_down().await.unwrap();
@@ -120,8 +118,10 @@ async fn manually_promoted_replica_is_not_promoted_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn missing_hosted_zone_stops_routing_step() {
     let mut rig = DaemonFixture::start(&[]).await.unwrap();
-    rig.set_env("FAILOVERD__PLANS__FAILOVER__STEPS__ROUTE__ROUTE53__UPSERT_ALIAS__ZONE", "Z00000000000");
+    // The daemon takes the zone from its environment.
+    let zone = std::mem::replace(&mut rig.world.zone, "Z00000000000".to_owned());
     let mut daemon = rig.start_outage().await.unwrap();
+    rig.world.zone = zone;
     let run = wait_for_stop(&rig, &mut daemon, "route", &["NoSuchHostedZone", "Z00000000000"]).await.unwrap();
     assert!(run.past_no_return, "{run:?}");
     assert!(rig.world.alias_target().await.unwrap().contains("primary-lb"));

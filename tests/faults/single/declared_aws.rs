@@ -11,13 +11,13 @@ use serde_json::{Value, json};
 
 use crate::actions::aws::compute::create_scaling_group_in;
 use crate::actions::aws::rds::fence::xml_value;
-use crate::fleet::aws::api::db_arn;
-use crate::fleet::aws::moto::{Fault, FaultKind, Moto};
-use crate::fleet::eventually;
-use crate::fleet::process::RunningProcess;
-use crate::fleet::servers::http_app::{LocalApp, MockResponse};
 use crate::manual::{ADDRESSES, RECORD, open_aws_page};
 use crate::operations::shop::{Shop, ShopOptions};
+use fleet::aws::api::db_arn;
+use fleet::aws::moto::{Fault, FaultKind, Moto};
+use fleet::eventually;
+use fleet::process::RunningProcess;
+use fleet::servers::http_app::{LocalApp, MockResponse};
 
 const REGIONS: [&str; 2] = ["us-east-1", "us-west-2"];
 const INSTANCES: [&str; 2] = ["shop", "shop-west"];

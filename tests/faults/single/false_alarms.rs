@@ -7,10 +7,10 @@ use anyhow::{Result, ensure};
 use kernel::model::{Health, RunResult};
 use kernel::report::view::StepStateView;
 
-use crate::fleet::eventually;
-use crate::fleet::inject::proxy::{Mode, Proxy};
-use crate::fleet::servers::http_app::MockResponse;
 use crate::operations::shop::{SOON, Shop, ShopOptions, assert_contains, step_state};
+use fleet::eventually;
+use fleet::inject::proxy::{Mode, Proxy};
+use fleet::servers::http_app::MockResponse;
 
 #[tokio::test]
 async fn primary_recovering_at_precheck_is_not_failed_over() -> Result<()> {
@@ -68,7 +68,7 @@ async fn a_flapping_primary_is_not_failed_over() -> Result<()> {
 /// are notified. Once the anchors are back, the outage counts.
 #[tokio::test]
 async fn everything_unknown_holds_and_pages() -> Result<()> {
-    let anchor_app = crate::fleet::servers::http_app::LocalApp::start("elsewhere").await?;
+    let anchor_app = fleet::servers::http_app::LocalApp::start("elsewhere").await?;
     let anchor = Proxy::to_port(anchor_app.port()).await?;
     let extra_config = format!("[anchors]\ntcp = [\"{}\"]\nat_least = 1\n", anchor.addr());
     let shop = Shop::open(ShopOptions { extra_config: &extra_config, ..ShopOptions::default() }).await?;

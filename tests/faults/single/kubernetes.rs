@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use super::{retry, wait_for_failover, wait_for_stop};
+use super::{retry, wait_for_stop};
 use crate::fixture::DaemonFixture;
-use crate::fleet::kube_fake::Fault;
-use crate::fleet::world::REPLICAS;
+use fleet::kube_fake::Fault;
+use fleet::world::REPLICAS;
 
 const DEPLOYMENT: &str = "/deployments/api";
 
@@ -24,7 +24,7 @@ async fn transient_kubernetes_errors_are_retried() {
     ];
     faults.into_iter().for_each(|fault| rig.fake_kube().inject(fault));
     let mut daemon = rig.start_outage().await.unwrap();
-    wait_for_failover(&rig, &mut daemon).await.unwrap();
+    rig.wait_for_failover(&mut daemon).await.unwrap();
     assert_eq!(rig.patch_count(), 3, "two that were refused, and one that was not");
     daemon.shut_down().await.unwrap();
 }
@@ -33,9 +33,6 @@ async fn transient_kubernetes_errors_are_retried() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kubernetes_refusal_stops_run_before_routing() {
     let mut rig = DaemonFixture::start(&[]).await.unwrap();
-    rig.world.save_snapshot().await.unwrap();
-
-    rig.reset().await.unwrap();
     rig.fake_kube().inject(Fault::Error(403).on("patch", DEPLOYMENT));
     let mut daemon = rig.start_outage().await.unwrap();
     wait_for_stop(&rig, &mut daemon, "scale", &["403", "`patch` on deployments.apps is needed"]).await.unwrap();
@@ -43,16 +40,16 @@ async fn kubernetes_refusal_stops_run_before_routing() {
     assert_eq!(rig.world.kube.replicas("shop", "api").await.unwrap(), REPLICAS.0);
     rig.fake_kube().clear_faults();
     retry(&daemon, "scale").await.unwrap();
-    wait_for_failover(&rig, &mut daemon).await.unwrap();
+    rig.wait_for_failover(&mut daemon).await.unwrap();
     daemon.shut_down().await.unwrap();
 
-    rig.reset().await.unwrap();
+    rig = DaemonFixture::start(&[]).await.unwrap();
     rig.world.kube.delete("shop", "api").await.unwrap();
     let mut daemon = rig.start_outage().await.unwrap();
     wait_for_stop(&rig, &mut daemon, "scale", &["404", "deployment shop/api"]).await.unwrap();
     assert!(rig.world.alias_target().await.unwrap().contains("primary-lb"));
     rig.world.kube.create_deployment("shop", "api", REPLICAS.0).await.unwrap();
     retry(&daemon, "scale").await.unwrap();
-    wait_for_failover(&rig, &mut daemon).await.unwrap();
+    rig.wait_for_failover(&mut daemon).await.unwrap();
     daemon.shut_down().await.unwrap();
 }

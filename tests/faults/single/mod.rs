@@ -11,13 +11,14 @@ mod readme_service;
 
 use anyhow::{Context, Result, ensure};
 use kernel::event::Command;
-use kernel::model::{RunResult, StepName};
+use kernel::model::StepName;
 use kernel::report::view::RunView;
 use serde_json::Value;
 
-use crate::fixture::{Daemon, DaemonFixture, WAIT_TIMEOUT, describe_run, is_finished_or_stopped, stopped_step};
-use crate::fleet::eventually;
-use crate::fleet::world::World;
+use crate::fixture::DaemonFixture;
+use fleet::daemon::{Daemon, WAIT_TIMEOUT, stopped_step};
+use fleet::eventually;
+use fleet::world::World;
 
 /// Waits until the run has stopped at `step` and every receiver has a page that contains all of `fragments`.
 async fn wait_for_stop(rig: &DaemonFixture, daemon: &mut Daemon, step: &str, fragments: &[&str]) -> Result<RunView> {
@@ -58,20 +59,6 @@ async fn wait_for_page(rig: &DaemonFixture, fragments: &[&str]) -> Result<()> {
 async fn retry(daemon: &Daemon, step: &str) -> Result<()> {
     let command = Command::StepRetry { run: None, all: false, step: StepName::new(step) };
     daemon.client.command(&command).await.map(drop).context("failoverd step retry")
-}
-
-/// Waits for the run to succeed, then checks externally that every change was made, and none twice.
-async fn wait_for_failover(rig: &DaemonFixture, daemon: &mut Daemon) -> Result<RunView> {
-    let run = daemon.wait_for_run("the run to be over", is_finished_or_stopped).await?;
-    ensure!(run.result == Some(RunResult::Done), "the run is not done: {}", describe_run(&run));
-    let differences = rig.world.differences().await?;
-    ensure!(differences.is_empty(), "not as a failover leaves it: {differences:#?}");
-    for action in ["PromoteReadReplica", "ChangeResourceRecordSets"] {
-        let calls = rig.world.moto.calls_of(action).await?;
-        let executed = calls.iter().filter(|call| call.executed).count();
-        ensure!(executed <= 1, "{action} was carried out {executed} times: {calls:#?}");
-    }
-    Ok(run)
 }
 
 /// Checks that nothing was promoted and that traffic still goes to the primary.

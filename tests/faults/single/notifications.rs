@@ -3,9 +3,11 @@
 
 use kernel::model::RunResult;
 
-use crate::fixture::{DaemonFixture, WAIT_TIMEOUT};
-use crate::fleet::servers::http_app::MockResponse;
-use crate::fleet::wait_until;
+use crate::durability::undelivered_subjects;
+use crate::fixture::DaemonFixture;
+use fleet::daemon::WAIT_TIMEOUT;
+use fleet::servers::http_app::MockResponse;
+use fleet::wait_until;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failing_receiver_delays_nothing_and_gets_missed_notices() {
@@ -18,11 +20,11 @@ async fn failing_receiver_delays_nothing_and_gets_missed_notices() {
     let inbox = rig.world.inbox().await.unwrap();
     inbox.wait_for(WAIT_TIMEOUT, run.id.as_str()).await.unwrap();
     daemon.shut_down().await.unwrap();
-    let missed = rig.undelivered_subjects().unwrap();
+    let missed = undelivered_subjects(&rig.state_path()).unwrap();
     assert!(!missed.is_empty() && missed.iter().all(|unsent| unsent.starts_with("chat: ")), "{missed:#?}");
     rig.world.chat.clear_requests();
     rig.world.chat.set(None);
-    let mut daemon = rig.start_daemon().unwrap();
+    let mut daemon = rig.start_daemon(None).unwrap();
     wait_until(WAIT_TIMEOUT, "what the chat has missed", async || {
         let notices = rig.chat_notices();
         ["incident_opened", "run_started", "run_ended"]
@@ -32,6 +34,6 @@ async fn failing_receiver_delays_nothing_and_gets_missed_notices() {
     .await
     .unwrap();
     daemon.shut_down().await.unwrap();
-    let unsent = rig.undelivered_subjects().unwrap();
+    let unsent = undelivered_subjects(&rig.state_path()).unwrap();
     assert!(unsent.is_empty(), "{unsent:#?}");
 }

@@ -5,10 +5,10 @@ use anyhow::{Result, ensure};
 use kernel::model::{Decision, Facts, HoldReason};
 
 use crate::actions::aws::rds::aurora::{add_instance, setup_global};
-use crate::fleet::aws::moto::{Fault, FaultKind, Moto};
-use crate::fleet::eventually;
 use crate::manual::{open_aws_page, wait_for_plan};
 use crate::operations::shop::{SOON, Shop};
+use fleet::aws::moto::{Fault, FaultKind, Moto};
+use fleet::eventually;
 
 const EAST: &str = "us-east-1";
 const WEST: &str = "us-west-2";

@@ -6,9 +6,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use crate::fleet::aws::moto::Moto;
-use crate::fleet::child::{command, run};
-use crate::fleet::{START_TIMEOUT, eventually, http_client, venv_bin};
+use crate::aws::moto::Moto;
+use crate::child::{command, run};
+use crate::{START_TIMEOUT, eventually, http_client, venv_bin};
 
 /// Identifies this module's calls in the call log.
 pub const USER_AGENT: &str = "failoverd-fleet";
@@ -182,18 +182,6 @@ impl Moto {
         let xml = self.route53("POST", &path, &body).await?;
         let id = xml_values(&xml, "Id").into_iter().next().context("a change id")?;
         Ok(id.trim_start_matches("/change/").to_owned())
-    }
-
-    /// Deletes all records of a zone except its NS and SOA records.
-    pub async fn delete_records(&self, zone: &str) -> Result<()> {
-        let xml = self.route53("GET", &format!("hostedzone/{zone}/rrset"), "").await?;
-        let records = xml_values(&xml, "ResourceRecordSet");
-        let deletable = records.iter().filter(|r| !r.contains("<Type>NS</Type>") && !r.contains("<Type>SOA</Type>"));
-        let changes: Vec<_> = deletable.map(|record| ("DELETE", record.as_str())).collect();
-        if !changes.is_empty() {
-            self.change_records(zone, &changes).await?;
-        }
-        Ok(())
     }
 
     /// Creates or replaces an alias A record.

@@ -2,7 +2,7 @@
 //! requests. moto answers such requests with 404 and no other fixture supports them, so CloudWatch's own computations
 //! are not tested. <https://smithy.io/2.0/additional-specs/protocols/smithy-rpc-v2.html>
 
-use crate::fleet::serve;
+use crate::serve;
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex};
 

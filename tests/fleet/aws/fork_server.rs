@@ -14,8 +14,8 @@ use anyhow::{Context, Result, ensure};
 use rustix::process::Pid;
 use serde_json::json;
 
-use crate::fleet::child::{command, is_alive};
-use crate::fleet::{START_TIMEOUT, eventually, fleet_dir, venv_bin};
+use crate::child::{command, is_alive};
+use crate::{START_TIMEOUT, eventually, fleet_dir, venv_bin};
 
 /// A forked moto server. It exits when this value is dropped, or when this process is killed.
 pub struct ForkedServer {

@@ -8,12 +8,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::fleet::aws::api::USER_AGENT;
-use crate::fleet::aws::fork_server::ForkedServer;
-use crate::fleet::child::tail;
-use crate::fleet::servers::dns::Dns;
-use crate::fleet::servers::postgres::Postgres;
-use crate::fleet::{START_TIMEOUT, eventually, http_client, port, scratch_dir};
+use crate::aws::api::USER_AGENT;
+use crate::aws::fork_server::ForkedServer;
+use crate::child::tail;
+use crate::servers::dns::Dns;
+use crate::servers::postgres::Postgres;
+use crate::{START_TIMEOUT, eventually, http_client, port, scratch_dir};
 
 /// A secret key that must not appear in any output.
 pub const SECRET_KEY: &str = "canary-aws-Kx81qv";
@@ -434,7 +434,7 @@ impl Moto {
     }
 
     /// Returns the URL of the state endpoint.
-    pub fn state_url(&self) -> String {
+    fn state_url(&self) -> String {
         self.url_for("/_state")
     }
 

@@ -20,10 +20,10 @@ use anyhow::{Context, Result};
 use regex::Regex;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-use crate::fleet::inject::proxy::{Endpoint, Mode, Proxy};
-use crate::fleet::partitions::fault::Rule;
-use crate::fleet::partitions::net::Network;
-use crate::fleet::partitions::topology::Node;
+use crate::inject::proxy::{Endpoint, Mode, Proxy};
+use crate::partitions::fault::Rule;
+use crate::partitions::net::Network;
+use crate::partitions::topology::Node;
 
 /// A handle to a network namespace, in which this process can create sockets.
 #[derive(Clone)]

@@ -10,9 +10,9 @@ use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{mpsc, watch};
 
-use crate::fleet::START_TIMEOUT;
-use crate::fleet::inject::line::{Chunk, Line, read_chunks};
-use crate::fleet::inject::netns::Namespace;
+use crate::START_TIMEOUT;
+use crate::inject::line::{Chunk, Line, read_chunks};
+use crate::inject::netns::Namespace;
 
 /// The proxy's treatment of connections. A change also applies to open connections.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -90,7 +90,7 @@ impl Proxy {
     /// Starts forwarding a fresh port to `target`.
     pub async fn start(target: SocketAddr) -> anyhow::Result<Self> {
         // Reserve the port, because `Refuse` closes the listener for a while.
-        Self::between(Endpoint::local(None, crate::fleet::port()?), Endpoint { namespace: None, addr: target }).await
+        Self::between(Endpoint::local(None, crate::port()?), Endpoint { namespace: None, addr: target }).await
     }
 
     /// Starts forwarding from one endpoint to another.

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::fleet::child::{Proc, command};
-use crate::fleet::{START_TIMEOUT, eventually, scratch_dir};
+use crate::child::{Proc, command};
+use crate::{START_TIMEOUT, eventually, scratch_dir};
 
 /// Delays every fsync of a process until dropped.
 pub struct SlowDisk {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 
-use crate::fleet::scratch_dir;
+use crate::scratch_dir;
 
 /// An adjustable wall clock.
 pub struct WallClock {

@@ -8,9 +8,9 @@ use anyhow::{Context, Result, ensure};
 
 use super::fault::Rule;
 use super::topology::Node;
-use crate::fleet::child::{Proc, command, run};
-use crate::fleet::inject::netns::Namespace;
-use crate::fleet::{START_TIMEOUT, scratch_dir};
+use crate::child::{Proc, command, run};
+use crate::inject::netns::Namespace;
+use crate::{START_TIMEOUT, scratch_dir};
 
 /// The router and its links. Everything is removed on drop, or when the test process dies.
 pub struct Network {

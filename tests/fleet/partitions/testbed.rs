@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use failoverd::api::client::Client;
 use futures::StreamExt;
 use kernel::model::{Health, HumanDuration};
 use kernel::report::view::StatusView;
@@ -20,9 +19,10 @@ use super::history::{Budget, ClientRequest, History, InjectedFault, StatusSample
 use super::net::Network;
 use super::schedule::Episode;
 use super::topology::{ANCHORS, CLIENTS, Node};
-use crate::fleet::child::Proc;
-use crate::fleet::process::{Failoverd, ProcessOutput, RunningProcess};
-use crate::fleet::{START_TIMEOUT, eventually, scratch_dir};
+use crate::child::Proc;
+use crate::daemon::Client;
+use crate::process::{Failoverd, ProcessOutput, RunningProcess};
+use crate::{START_TIMEOUT, eventually, scratch_dir};
 
 const API_PORT: u16 = 8080;
 const DB_PORT: u16 = 5432;
@@ -247,7 +247,7 @@ impl Testbed {
     }
 
     fn client(&self) -> Result<Client> {
-        Ok(Client::new(&self.dir.path().join("failoverd.sock"))?)
+        Client::new(&self.dir.path().join("failoverd.sock"))
     }
 
     /// Returns the detection budget, as computed by `failoverd check`.
@@ -283,7 +283,7 @@ impl Testbed {
         let mut views = Box::pin(self.client()?.watch().await?);
         let statuses = self.statuses.clone();
         self.watcher = Some(tokio::spawn(async move {
-            while let Some(Ok(view)) = views.next().await {
+            while let Some(view) = views.next().await {
                 let sample = sample_status(&view);
                 let mut statuses = statuses.lock().unwrap_or_else(PoisonError::into_inner);
                 if statuses.last().is_none_or(|last| last.summary != sample.summary) {

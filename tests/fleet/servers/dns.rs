@@ -9,8 +9,8 @@ use anyhow::{Context, Result, ensure};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::fleet::child::{Proc, command, run};
-use crate::fleet::{START_TIMEOUT, port, scratch_dir};
+use crate::child::{Proc, command, run};
+use crate::{START_TIMEOUT, port, scratch_dir};
 
 /// The key that may update and transfer the zone (RFC 8945).
 #[derive(Clone, Debug)]

@@ -4,12 +4,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use failoverd::vantage::certs::{create_ca, issue};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::fleet::child::{Proc, command, run};
-use crate::fleet::{START_TIMEOUT, http_client, port, scratch_dir};
+use crate::certificates::Certificates;
+use crate::child::{Proc, command, run};
+use crate::{START_TIMEOUT, http_client, port, scratch_dir};
 
 struct Node {
     client_port: u16,
@@ -56,9 +56,9 @@ impl Etcd {
     /// Starts a cluster with TLS and authentication. [`USER`] may access the keys under `prefix`.
     pub async fn start_secured(count: usize, prefix: &str) -> Result<Self> {
         let cert_dir = scratch_dir("etcd-tls")?;
-        create_ca(cert_dir.path(), 2)?;
+        let certificates = Certificates::create_in(cert_dir.path())?;
         for name in ["server", "client"] {
-            issue(cert_dir.path(), &name.into(), &"etcd".into(), &["127.0.0.1".to_owned()], 2)?;
+            certificates.issue(name, "etcd")?;
         }
         let health_ports = (0..count).map(|_| port()).collect::<Result<_>>()?;
         let node = || Ok(Node { client_port: port()?, peer_port: port()?, server: None, dir: scratch_dir("etcd")? });

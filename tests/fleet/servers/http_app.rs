@@ -9,9 +9,9 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::fleet::child::{Proc, command};
-use crate::fleet::serve;
-use crate::fleet::{START_TIMEOUT, fleet_dir, http_client, port, scratch_dir};
+use crate::child::{Proc, command};
+use crate::serve;
+use crate::{START_TIMEOUT, fleet_dir, http_client, port, scratch_dir};
 
 /// The application as a separate process, so that clients see the real effects of SIGKILL (connection refused or reset)
 /// and SIGSTOP (accepted but never answered).
@@ -254,10 +254,7 @@ impl Drop for LocalApp {
         self.server.abort();
         // Only bodies are scanned: a header or a webhook path may legitimately hold a secret.
         for request in self.recorded_requests() {
-            crate::fleet::canary::assert_no_secret(
-                &format!("what was sent to {}", request.path),
-                request.body.as_bytes(),
-            );
+            crate::canary::assert_no_secret(&format!("what was sent to {}", request.path), request.body.as_bytes());
         }
     }
 }

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use tempfile::TempDir;
 
-use crate::fleet::child::{Proc, command, unprivileged_ids};
-use crate::fleet::{START_TIMEOUT, port, scratch_dir};
+use crate::child::{Proc, command, unprivileged_ids};
+use crate::{START_TIMEOUT, port, scratch_dir};
 
 /// The user name and password that the server accepts.
 pub const LOGIN: (&str, &str) = ("shop", "exim-hunter2");

@@ -9,9 +9,9 @@ use mysql_async::{Conn, Row, Value};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::fleet::child::{Proc, command, run};
-use crate::fleet::inject::proxy::Proxy;
-use crate::fleet::{cache_dir, eventually, port, scratch_dir};
+use crate::child::{Proc, command, run};
+use crate::inject::proxy::Proxy;
+use crate::{cache_dir, eventually, port, scratch_dir};
 
 /// The password of the accounts `dr`, which may do everything, and `app`, which may use the schema `shop`.
 pub const PASSWORD: &str = "canary-9fQx27";
@@ -201,7 +201,7 @@ impl Mysql {
 
     /// Returns the end of the server's log.
     pub fn log(&self) -> String {
-        crate::fleet::child::last_lines(&self.server.as_ref().map(Proc::log).unwrap_or_default(), 15)
+        crate::child::last_lines(&self.server.as_ref().map(Proc::log).unwrap_or_default(), 15)
     }
 
     /// Returns the URL for failoverd. It has no TLS, so that the proxy recognizes replication.

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use anyhow::Result;
 
-use crate::fleet::START_TIMEOUT;
-use crate::fleet::child::{Proc, command};
+use crate::START_TIMEOUT;
+use crate::child::{Proc, command};
 
 /// A running nginx.
 pub struct Nginx {

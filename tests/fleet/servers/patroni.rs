@@ -14,9 +14,9 @@ use tempfile::TempDir;
 
 use super::etcd::Etcd;
 use super::postgres::{PASSWORD, bin_dir, chown_to_postgres, query};
-use crate::fleet::child::{Proc, command, descendants, last_lines, unprivileged_ids};
-use crate::fleet::inject::proxy::{Endpoint, Proxy};
-use crate::fleet::{eventually, http_client, port, scratch_dir};
+use crate::child::{Proc, command, descendants, last_lines, unprivileged_ids};
+use crate::inject::proxy::{Endpoint, Proxy};
+use crate::{eventually, http_client, port, scratch_dir};
 
 /// Timeout for a change of roles, long enough for a loaded machine.
 pub const TIMEOUT: Duration = Duration::from_secs(120);

@@ -13,8 +13,8 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 use tokio_postgres::{NoTls, SimpleQueryMessage};
 
-use crate::fleet::child::{Proc, command, run, unprivileged_ids};
-use crate::fleet::{START_TIMEOUT, cache_dir, eventually, port, scratch_dir};
+use crate::child::{Proc, command, run, unprivileged_ids};
+use crate::{START_TIMEOUT, cache_dir, eventually, port, scratch_dir};
 
 /// The superuser's password. SCRAM is always required, so that every test has a secret that must not appear in any
 /// output.
@@ -37,7 +37,7 @@ pub struct StandbyOptions {
     pub name: Option<String>,
     /// True if the primary waits for this standby at every commit (RPO 0).
     pub synchronous: bool,
-    /// Stream through this port, e.g. a [`crate::fleet::inject::proxy::Proxy`], instead of the primary's own.
+    /// Stream through this port, e.g. a [`crate::inject::proxy::Proxy`], instead of the primary's own.
     pub through: Option<u16>,
     /// Additional `postgresql.conf` settings, as (name, value).
     pub settings: Vec<(String, String)>,
@@ -289,7 +289,7 @@ impl Postgres {
 
     /// Returns the contents of the server log.
     pub fn log(&self) -> String {
-        crate::fleet::child::read_lossy(&self.log_path())
+        crate::child::read_lossy(&self.log_path())
     }
 }
 

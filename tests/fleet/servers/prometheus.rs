@@ -5,8 +5,8 @@ use serde_json::Value;
 use std::time::Duration;
 use tempfile::TempDir;
 
-use crate::fleet::child::{Proc, command};
-use crate::fleet::{START_TIMEOUT, eventually, http_client, port, scratch_dir};
+use crate::child::{Proc, command};
+use crate::{START_TIMEOUT, eventually, http_client, port, scratch_dir};
 
 /// A running Prometheus.
 pub struct Prometheus {

@@ -6,8 +6,8 @@ use anyhow::{Context, Result, ensure};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::fleet::child::{Proc, command};
-use crate::fleet::{START_TIMEOUT, eventually, port, scratch_dir};
+use crate::child::{Proc, command};
+use crate::{START_TIMEOUT, eventually, port, scratch_dir};
 
 /// Options for a new Redis server.
 #[derive(Clone, Default)]

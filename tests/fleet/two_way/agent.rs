@@ -6,45 +6,16 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use failoverd::vantage::certs;
 use rustix::process::Signal;
 
-use crate::fleet::child::{last_lines, read_lossy, signal_process_tree};
-use crate::fleet::process::{Failoverd, RunningProcess};
-use crate::fleet::servers::postgres::{Postgres, bin_dir, chown_to_postgres};
-use crate::fleet::{START_TIMEOUT, eventually, port};
+use crate::certificates::Certificates;
+use crate::child::{last_lines, read_lossy, signal_process_tree};
+use crate::process::{Failoverd, RunningProcess};
+use crate::servers::postgres::{Postgres, bin_dir, chown_to_postgres};
+use crate::{START_TIMEOUT, eventually, port};
 
 /// `self_fence_after` of the agents in a testbed.
 pub const SELF_FENCE_AFTER: Duration = Duration::from_secs(3);
-
-/// A certificate authority in a directory.
-pub struct Certificates(PathBuf);
-
-impl Certificates {
-    /// Creates the authority, and the certificate of the daemon `dr`.
-    pub fn create(dir: &Path) -> Result<Self> {
-        let this = Self(dir.join("tls"));
-        certs::create_ca(&this.0, 2)?;
-        this.issue("dr", "elsewhere")?;
-        Ok(this)
-    }
-
-    pub fn issue(&self, name: &str, domain: &str) -> Result<()> {
-        certs::issue(&self.0, &name.into(), &domain.into(), &["127.0.0.1".to_owned()], 2)?;
-        Ok(())
-    }
-
-    /// Returns the paths of the CA, and of the certificate and key of `name`.
-    pub fn files(&self, name: &str) -> [PathBuf; 3] {
-        ["ca.pem".to_owned(), format!("{name}.pem"), format!("{name}.key")].map(|file| self.0.join(file))
-    }
-
-    /// Returns `[vantage_tls]` for `name`.
-    pub fn table(&self, name: &str) -> String {
-        let [ca, certificate, key] = self.files(name);
-        format!("[vantage_tls]\nca_file = {ca:?}\ncertificate_file = {certificate:?}\nkey_file = {key:?}")
-    }
-}
 
 /// Writes a secret to a file that only its owner can read, and returns the TOML reference to it.
 pub fn secret_reference(path: &Path, secret: &str) -> Result<String> {

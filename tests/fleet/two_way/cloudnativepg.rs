@@ -26,12 +26,12 @@ use super::agent::secret_reference;
 use super::database::{Database, Fault, Location, REGIONS};
 use super::writers::{self, Connect};
 use super::{by_region, example_lines};
-use crate::fleet::child::{command, run};
-use crate::fleet::inject::proxy::{Mode, Proxy};
-use crate::fleet::kube::{ADMIN, BACKUP_CONTEXT, BackgroundTask, client};
-use crate::fleet::kube_real::RealCluster;
-use crate::fleet::servers::postgres::{PASSWORD, PgOptions, Postgres, StandbyOptions, bin_dir, query};
-use crate::fleet::{START_TIMEOUT, eventually, scratch_dir};
+use crate::child::{command, run};
+use crate::inject::proxy::{Mode, Proxy};
+use crate::kube::{ADMIN, BACKUP_CONTEXT, BackgroundTask, client};
+use crate::kube_real::RealCluster;
+use crate::servers::postgres::{PASSWORD, PgOptions, Postgres, StandbyOptions, bin_dir, query};
+use crate::{START_TIMEOUT, eventually, scratch_dir};
 
 const EXAMPLE: &str = include_str!("../../../config/examples/cloudnativepg.toml");
 const NAMESPACE: &str = "db";
@@ -366,7 +366,7 @@ impl Topology {
 async fn grant_permissions(admin: &Client, binary: &str) -> Result<()> {
     for region in REGIONS {
         let mut rbac = command(binary);
-        rbac.arg("rbac").arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("config/examples/cloudnativepg.toml"));
+        rbac.arg("rbac").arg(crate::repository_file("config/examples/cloudnativepg.toml"));
         rbac.arg(format!("--document={region}")).args(["--group", region]);
         // Both regions share the API server, so their roles need different names.
         let manifests = run(rbac, START_TIMEOUT).await?.replace("name: failoverd\n", &format!("name: {region}\n"));

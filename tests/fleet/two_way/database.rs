@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use rustix::process::Signal;
 
 use super::writers::Connect;
-use crate::fleet::inject::proxy::Proxy;
+use crate::inject::proxy::Proxy;
 
 /// The regions. The service starts in the first. A `region` parameter is an index into this array.
 pub const REGIONS: [&str; 2] = ["us-east-1", "us-west-2"];
@@ -93,6 +93,11 @@ pub trait Database {
 
     /// Returns the IDs of all writes that the region has.
     async fn stored_ids(&self, region: usize) -> Result<BTreeSet<i64>>;
+
+    /// Returns a count that starts at 0, and that each promotion of the region raises by one.
+    async fn role_changes(&self, _region: usize) -> Result<u32> {
+        anyhow::bail!("this database does not count its promotions")
+    }
 
     /// True if, after this fault, the step `rejoin…` must report at least the lost writes as
     /// "N stranded write… saved to …".

@@ -13,8 +13,8 @@ use rustix::process::Signal;
 use super::agent::secret_reference;
 use super::database::{Database, Location, REGIONS};
 use super::writers::{Connect, Connection};
-use crate::fleet::inject::proxy::Proxy;
-use crate::fleet::servers::mysql::{Mysql, Product};
+use crate::inject::proxy::Proxy;
+use crate::servers::mysql::{Mysql, Product};
 
 const EXAMPLE: &str = include_str!("../../../config/examples/mysql.toml");
 

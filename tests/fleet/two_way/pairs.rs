@@ -9,13 +9,14 @@ use async_trait::async_trait;
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use super::agent::{Certificates, Machine, SELF_FENCE_AFTER, secret_reference};
+use super::agent::{Machine, SELF_FENCE_AFTER, secret_reference};
 use super::database::{Database, Fault, Location, REGIONS};
 use super::writers::{self, Connect};
-use crate::fleet::inject::proxy::Proxy;
-use crate::fleet::scratch_dir;
-use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
-use crate::fleet::servers::redis::{Redis, RedisOptions};
+use crate::certificates::Certificates;
+use crate::inject::proxy::Proxy;
+use crate::scratch_dir;
+use crate::servers::postgres::{PgOptions, Postgres, StandbyOptions};
+use crate::servers::redis::{Redis, RedisOptions};
 
 /// Two PostgreSQL servers with their agents.
 pub struct PostgresPair {
@@ -123,6 +124,13 @@ impl Database for PostgresPair {
         rows.into_iter().flatten().flatten().map(|id| id.parse().context("an ID is a number")).collect()
     }
 
+    /// Each promotion starts a timeline. A standby has that of its primary.
+    async fn role_changes(&self, region: usize) -> Result<u32> {
+        let query = "SELECT CASE WHEN pg_is_in_recovery() THEN (SELECT to_hex(received_tli) FROM pg_stat_wal_receiver) \
+                     ELSE left(pg_walfile_name(pg_current_wal_insert_lsn()), 8) END";
+        Ok(u32::from_str_radix(&self.machines[region].server.value(query).await?, 16)? - 1)
+    }
+
     fn self_fence_after(&self) -> Option<Duration> {
         Some(SELF_FENCE_AFTER)
     }
@@ -132,7 +140,7 @@ impl Database for PostgresPair {
     }
 }
 
-/// Two Redis servers without persistence.
+/// Two Redis servers.
 pub struct RedisPair {
     servers: [Redis; 2],
     /// The proxies in front of each server, for clients and for replication.
@@ -140,13 +148,23 @@ pub struct RedisPair {
 }
 
 impl RedisPair {
-    /// Starts both servers.
+    /// Starts both servers, without persistence.
     pub async fn start() -> Result<Self> {
-        let servers = [Redis::primary(RedisOptions::default()).await?, Redis::primary(RedisOptions::default()).await?];
+        Self::start_with(RedisOptions::default()).await
+    }
+
+    /// Starts both servers, which keep their writes when they are killed.
+    pub async fn start_durable() -> Result<Self> {
+        Self::start_with(RedisOptions { durable: true, ..RedisOptions::default() }).await
+    }
+
+    async fn start_with(options: RedisOptions) -> Result<Self> {
+        let servers = [Redis::primary(options.clone()).await?, Redis::primary(options).await?];
         let entries = [Proxy::to_port(servers[0].port()).await?, Proxy::to_port(servers[1].port()).await?];
         // It is made a replica by a command, so that it too restarts as a master.
         servers[1].call::<()>(&["REPLICAOF", "127.0.0.1", &entries[0].port().to_string()]).await?;
         servers[1].wait_online().await?;
+        servers[1].call::<()>(&["CONFIG", "RESETSTAT"]).await?;
         Ok(Self { servers, entries })
     }
 }
@@ -194,6 +212,13 @@ impl Database for RedisPair {
 
     async fn stored_ids(&self, region: usize) -> Result<BTreeSet<i64>> {
         self.servers[region].call(&["SMEMBERS", "writes"]).await
+    }
+
+    /// The number of `REPLICAOF` commands since the server started.
+    async fn role_changes(&self, region: usize) -> Result<u32> {
+        let stats: String = self.servers[region].call(&["INFO", "commandstats"]).await?;
+        let calls = stats.lines().find_map(|line| line.strip_prefix("cmdstat_replicaof:calls=")?.split(',').next());
+        Ok(calls.unwrap_or("0").parse()?)
     }
 
     /// Without persistence, a killed server has lost its last writes.

@@ -10,10 +10,10 @@ use tempfile::TempDir;
 
 use super::database::{Database, Location, REGIONS};
 use super::writers::{self, Connect};
-use crate::fleet::inject::proxy::{Mode, Proxy};
-use crate::fleet::scratch_dir;
-use crate::fleet::servers::patroni::{Cluster, Member, Version};
-use crate::fleet::servers::postgres::query;
+use crate::inject::proxy::{Mode, Proxy};
+use crate::scratch_dir;
+use crate::servers::patroni::{Cluster, Member, Version};
+use crate::servers::postgres::query;
 
 /// The page whose example is carried out.
 const MANUAL: &str = include_str!("../../../docs/patroni.md");

@@ -14,10 +14,10 @@ use tempfile::TempDir;
 use super::database::{Database, Fault, Location};
 use super::writers::{self, Connect};
 use super::{by_region, example_lines};
-use crate::fleet::child::{Proc, command, last_lines, read_lossy};
-use crate::fleet::inject::proxy::Proxy;
-use crate::fleet::servers::redis::call;
-use crate::fleet::{START_TIMEOUT, cache_dir, eventually, port, scratch_dir};
+use crate::child::{Proc, command, last_lines, read_lossy};
+use crate::inject::proxy::Proxy;
+use crate::servers::redis::call;
+use crate::{START_TIMEOUT, cache_dir, eventually, port, scratch_dir};
 
 const EXAMPLE: &str = include_str!("../../../config/examples/sentinel.toml");
 /// The name under which the master is monitored.

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::fleet::servers::redis::without_timeouts;
+use crate::servers::redis::without_timeouts;
 
 const CLIENT_COUNT: usize = 2;
 /// Each client writes about 100 times a second.
@@ -129,4 +129,10 @@ async fn write_until_error(connect: Connect, url: &str, log: &Log) -> Result<()>
 pub fn longest_pause(acks: &[Ack], since: Instant) -> Duration {
     let pauses = acks.windows(2).filter(|pair| pair[1].at > since).map(|pair| pair[1].at - pair[0].at);
     pauses.max().unwrap_or_default()
+}
+
+/// Returns the time from the first of these writes to the last.
+pub fn span(acks: &[Ack]) -> Duration {
+    let times = || acks.iter().map(|ack| ack.at);
+    times().max().zip(times().min()).map(|(last, first)| last - first).unwrap_or_default()
 }

@@ -18,8 +18,8 @@ use super::{
     ActionUnderTest, CANARY, clients, expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused,
     expect_unknown, expect_unobservable, secret_file,
 };
-use crate::fleet::merged;
-use crate::fleet::serve_at_url;
+use fleet::merged;
+use fleet::serve_at_url;
 
 const ZONE_ID: &str = "023e105f4ecef8ad9ca31a8372d0c353";
 const RECORD_NAME: &str = "api.example.com";

@@ -16,8 +16,8 @@ use super::{
     expect_unobservable, secret_file,
 };
 use crate::actions::{expect_not_done, expect_not_yet};
-use crate::fleet::merged;
-use crate::fleet::servers::dns::{Dns, TsigKey};
+use fleet::merged;
+use fleet::servers::dns::{Dns, TsigKey};
 
 const RECORD_NAME: &str = "api.shop.example";
 const SENTINEL_NAME: &str = "_failoverd.api.shop.example";
@@ -273,7 +273,7 @@ fn write_concurrently(server: SocketAddr, key: &TsigKey) -> Result<()> {
     let head = format!("server 127.0.0.1 {}\nzone shop.example\n", server.port());
     let change = format!("update delete {RECORD_NAME} A\nupdate add {RECORD_NAME} 60 A 10.0.0.50\nsend\n");
     std::fs::write(script.path(), format!("{head}{change}"))?;
-    let mut nsupdate = crate::fleet::child::command("nsupdate");
+    let mut nsupdate = fleet::child::command("nsupdate");
     nsupdate.args(["-y", &format!("{}:{}:{}", key.algorithm, key.name, key.secret)]).arg(script.path());
     ensure!(nsupdate.status()?.success(), "nsupdate failed");
     Ok(())

@@ -15,10 +15,10 @@ use super::{
     ActionUnderTest, aws_clients, clients, expect_accepted, expect_impossible, expect_refused, expect_unknown,
     secret_file,
 };
-use crate::fleet::aws::moto::Moto;
-use crate::fleet::merged;
-use crate::fleet::servers::postgres::{PASSWORD, PgOptions, Postgres, StandbyOptions};
-use crate::fleet::servers::redis::{Redis, RedisOptions};
+use fleet::aws::moto::Moto;
+use fleet::merged;
+use fleet::servers::postgres::{PASSWORD, PgOptions, Postgres, StandbyOptions};
+use fleet::servers::redis::{Redis, RedisOptions};
 
 type PauseHook = Box<dyn Fn() -> LocalBoxFuture<'static, Result<()>> + Send + Sync>;
 
@@ -147,7 +147,7 @@ async fn stale_epoch_cannot_promote_redis_replica() -> Result<()> {
             let set = json!({ "command": ["SET", "mode", "primary"] });
             let (_file, newer) = build_action("redis.command", &format!("redis://127.0.0.1:{port}"), set)?;
             expect_accepted(newer.at_epoch(7).apply().await)?;
-            crate::fleet::eventually(super::WAIT_TIMEOUT, "the mark to arrive", async || {
+            fleet::eventually(super::WAIT_TIMEOUT, "the mark to arrive", async || {
                 let client = redis::Client::open(replica_url.as_str())?;
                 let mut connection = client.get_multiplexed_async_connection().await?;
                 let mark: Option<u64> =
@@ -232,7 +232,7 @@ async fn stale_epoch_cannot_change_tagged_rds_instance() -> Result<()> {
     moto.create_db("us-east-1", "alone").await?;
     let clients = aws_clients(moto.port());
     let tag = async |region: &str, id: &str| {
-        let arn = crate::fleet::aws::api::db_arn(region, id);
+        let arn = fleet::aws::api::db_arn(region, id);
         let tags = [("ResourceName", arn.as_str()), ("Tags.Tag.1.Key", "failoverd:epoch"), ("Tags.Tag.1.Value", "7")];
         moto.query("rds", region, "AddTagsToResource", &tags).await.map(drop)
     };
@@ -252,7 +252,7 @@ async fn stale_epoch_cannot_change_tagged_rds_instance() -> Result<()> {
     let newer =
         ActionUnderTest::new("rds.stop", json!({ "region": "us-east-1", "instance": "alone" }), &clients).at_epoch(8);
     expect_accepted(newer.apply().await)?;
-    let arn = crate::fleet::aws::api::db_arn("us-east-1", "alone");
+    let arn = fleet::aws::api::db_arn("us-east-1", "alone");
     let tags = moto.cli("us-east-1", &["rds", "list-tags-for-resource", "--resource-name", &arn]).await?;
     assert_eq!(tags["TagList"], json!([{ "Key": "failoverd:epoch", "Value": "8" }]));
     Ok(())

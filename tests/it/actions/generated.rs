@@ -10,11 +10,11 @@ use mysql_async::prelude::Queryable;
 use tempfile::TempDir;
 
 use super::{ActionUnderTest, WAIT_TIMEOUT, clients, expect_accepted, expect_not_yet};
-use crate::fleet::servers::mysql::{Mysql, Product};
-use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
-use crate::fleet::servers::redis::{Redis, RedisOptions};
-use crate::fleet::two_way::agent::secret_reference;
-use crate::fleet::{eventually, scratch_dir};
+use fleet::servers::mysql::{Mysql, Product};
+use fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
+use fleet::servers::redis::{Redis, RedisOptions};
+use fleet::two_way::agent::secret_reference;
+use fleet::{eventually, scratch_dir};
 
 const RECORD: &str = "record.dns = { server = '127.0.0.1', zone = 'example', name = 'db.example', record = 'CNAME', \
     values = ['{region}.example'], key_name = 'k', key.file = '/etc/tsig.key' }";

@@ -14,8 +14,8 @@ use tempfile::TempDir;
 use super::{
     ActionUnderTest, clients, expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused,
 };
-use crate::fleet::scratch_dir;
-use crate::fleet::serve_at_url;
+use fleet::scratch_dir;
+use fleet::serve_at_url;
 
 /// Serves the endpoint as the daemon does, except that it rereads the switches on every request. Each call simulates a
 /// restart: no state is carried over.
@@ -30,9 +30,9 @@ async fn serve(directory: &Path) -> Result<String> {
 
 /// Returns the HTTP status that curl, an independent client, gets.
 async fn curl(url: &str) -> Result<String> {
-    let mut curl = crate::fleet::child::command("curl");
+    let mut curl = fleet::child::command("curl");
     curl.args(["-s", "-o", "/dev/null", "-w", "%{http_code}", "--max-time", "5", url]);
-    crate::fleet::child::run(curl, super::WAIT_TIMEOUT).await
+    fleet::child::run(curl, super::WAIT_TIMEOUT).await
 }
 
 fn set_action(directory: &TempDir, on: bool, url: &str) -> ActionUnderTest {

@@ -15,7 +15,7 @@ use super::{
     ActionUnderTest, CANARY, WAIT_TIMEOUT, assert_no_secret, aws_clients, clients, expect_accepted, expect_refused,
     expect_unknown, secret_file,
 };
-use crate::fleet::aws::moto::{Fault, FaultKind, Moto};
+use fleet::aws::moto::{Fault, FaultKind, Moto};
 use kernel::model::{Importance, Notice, NoticeKind, Observed, WallTime};
 
 const EAST: &str = "us-east-1";

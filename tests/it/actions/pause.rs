@@ -7,11 +7,11 @@ use anyhow::{Context, Result};
 use serde_json::json;
 
 use super::{ActionUnderTest, clients, expect_accepted, expect_not_done};
-use crate::fleet::inject::line::{Line, RoundTrips};
-use crate::fleet::inject::proxy::Proxy;
-use crate::fleet::servers::mysql::{Mysql, Product};
-use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
-use crate::fleet::servers::redis::{Redis, RedisOptions};
+use fleet::inject::line::{Line, RoundTrips};
+use fleet::inject::proxy::Proxy;
+use fleet::servers::mysql::{Mysql, Product};
+use fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
+use fleet::servers::redis::{Redis, RedisOptions};
 use kernel::model::Epoch;
 use providers::sdk::traits::{Authority, CallState, Denied};
 

@@ -178,6 +178,25 @@ fn missing_daemon_error_suggests_remedy() {
     assert!(code == 4 && err.contains("has exited"), "{err}");
 }
 
+/// The default socket may be that of production. So these orders name nothing that a daemon has.
+#[test]
+fn order_with_a_missing_file_reaches_no_daemon() {
+    let dir = tempfile::tempdir().unwrap();
+    let (missing, socket) = (dir.path().join("stagign.toml"), dir.path().join("none.sock"));
+    for file in [missing.as_path(), dir.path()].map(|file| file.to_str().unwrap()) {
+        for order in [
+            &["switchover", "no-such-service", "--yes"][..],
+            &["deny", "no-such-service"],
+            &["hand-over", "no-such-member"],
+        ] {
+            let (code, _, error) = run(&[order, &["--config", file]].concat());
+            assert!(code == 2 && error.contains("nothing was done"), "{order:?}: {code}, {error}");
+        }
+        let (_, _, error) = run(&["abort", "--config", file, "--socket", socket.to_str().unwrap()]);
+        assert!(error.contains("no failoverd answers"), "{error}");
+    }
+}
+
 #[test]
 fn broken_pipe_is_not_an_error() {
     let program = assert_cmd::cargo::cargo_bin("failoverd");

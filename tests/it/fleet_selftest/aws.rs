@@ -7,11 +7,11 @@ use serde_json::json;
 
 use super::WAIT_TIMEOUT;
 use crate::actions::aws::compute::create_scaling_group_in;
-use crate::fleet::aws::api::{alias_xml, db_arn, record_xml};
-use crate::fleet::aws::moto::{Fault, FaultKind, HOLD, Moto};
-use crate::fleet::eventually;
-use crate::fleet::servers::dns::Dns;
-use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
+use fleet::aws::api::{alias_xml, db_arn, record_xml};
+use fleet::aws::moto::{Fault, FaultKind, HOLD, Moto};
+use fleet::eventually;
+use fleet::servers::dns::Dns;
+use fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
 
 const EAST: &str = "us-east-1";
 const WEST: &str = "us-west-2";

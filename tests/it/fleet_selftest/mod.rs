@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use serde_json::json;
 
-use crate::fleet::inject::proxy::{Mode, Proxy};
-use crate::fleet::process::{Failoverd, NotifySocket};
-use crate::fleet::servers::dns::Dns;
-use crate::fleet::servers::http_app::{HttpApp, LocalApp, MockResponse};
-use crate::fleet::servers::postgres::{self, PgOptions, Postgres, StandbyOptions};
-use crate::fleet::servers::prometheus::Prometheus;
-use crate::fleet::servers::redis::{Redis, RedisOptions};
-use crate::fleet::{child, eventually, http_client, port, scratch_dir};
+use fleet::inject::proxy::{Mode, Proxy};
+use fleet::process::{Failoverd, NotifySocket};
+use fleet::servers::dns::Dns;
+use fleet::servers::http_app::{HttpApp, LocalApp, MockResponse};
+use fleet::servers::postgres::{self, PgOptions, Postgres, StandbyOptions};
+use fleet::servers::prometheus::Prometheus;
+use fleet::servers::redis::{Redis, RedisOptions};
+use fleet::{child, eventually, http_client, port, scratch_dir};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -17,7 +17,7 @@ use kube::api::{Api, Patch, PatchParams};
 use kube::core::Status;
 use serde_json::Value;
 
-use crate::fleet::kube::{BACKUP_CONTEXT, Kube};
+use fleet::kube::{BACKUP_CONTEXT, Kube};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 const EPOCH_ANNOTATION: &str = "failoverd.dev/epoch";

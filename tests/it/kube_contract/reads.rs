@@ -8,7 +8,7 @@ use kube::api::{Api, ListParams, PostParams};
 use serde_json::json;
 
 use super::{default_params, expect_status, expect_status_message, merge_patch, new_deployment};
-use crate::fleet::kube::{BACKUP_CONTEXT, Kube, RESTRICTED_CONTEXT, count_pods, deployment};
+use fleet::kube::{BACKUP_CONTEXT, Kube, RESTRICTED_CONTEXT, count_pods, deployment};
 
 pub(super) async fn serves_version_and_readiness(kube: &Kube) -> Result<()> {
     let client = kube.client(RESTRICTED_CONTEXT).await?;

@@ -8,7 +8,7 @@ use kube::api::{PostParams, WatchEvent, WatchParams};
 use serde_json::json;
 
 use super::{EPOCH_ANNOTATION, WAIT_TIMEOUT, default_params, merge_patch, resource_version, settled_deployment};
-use crate::fleet::kube::{BACKUP_CONTEXT, Kube, count_pods, deployment};
+use fleet::kube::{BACKUP_CONTEXT, Kube, count_pods, deployment};
 
 pub(super) async fn replicas_become_ready_after_the_delay(kube: &Kube) -> Result<()> {
     let (api, _) = settled_deployment(kube, "ready", 1).await?;

@@ -13,7 +13,7 @@ use super::{
     CONFLICT_MESSAGE, EPOCH_ANNOTATION, WAIT_TIMEOUT, default_params, expect_status, expect_status_message,
     merge_patch, new_deployment, resource_version, settled_deployment, wait_until_settled,
 };
-use crate::fleet::kube::{BACKUP_CONTEXT, Kube, RESTRICTED_CONTEXT, deployment};
+use fleet::kube::{BACKUP_CONTEXT, Kube, RESTRICTED_CONTEXT, deployment};
 
 pub(super) async fn creates_lists_and_deletes(kube: &Kube) -> Result<()> {
     let (api, created) = new_deployment(kube, "crud", 2).await?;

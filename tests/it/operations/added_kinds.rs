@@ -3,8 +3,8 @@
 use anyhow::Result;
 use kernel::model::RunResult;
 
-use crate::fleet::wait_until;
 use crate::operations::shop::{SOON, Shop, ShopOptions, assert_contains, stop};
+use fleet::wait_until;
 
 const CONFIG: &str = r#"
 [probes.marker]

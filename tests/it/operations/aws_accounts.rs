@@ -4,8 +4,8 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 
 use super::shop::{SOON, Shop, ShopOptions, assert_contains};
-use crate::fleet::aws::moto::Moto;
-use crate::fleet::eventually;
+use fleet::aws::moto::Moto;
+use fleet::eventually;
 
 const EXTRA_CONFIG: &str = r#"
 [probes.table]

@@ -8,7 +8,7 @@ use kernel::model::RunResult;
 use rustix::process::Signal;
 
 use super::shop::{SOON, Shop, ShopOptions, assert_contains};
-use crate::fleet::{child, eventually, port};
+use fleet::{child, eventually, port};
 
 const PLAN: &str = r#"
 [plans.failover]

@@ -4,8 +4,8 @@ use anyhow::Result;
 use kernel::model::RunResult;
 
 use super::shop::{SOON, Shop, ShopOptions, assert_contains, stop};
-use crate::fleet::port;
-use crate::fleet::servers::http_app::MockResponse;
+use fleet::port;
+use fleet::servers::http_app::MockResponse;
 
 /// Every secret in these tests contains this string.
 const CANARY: &str = "canary7Zq";

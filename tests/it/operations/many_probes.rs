@@ -1,35 +1,19 @@
 //! A thousand probes in one process, one of which never responds.
 
 use std::fmt::Write;
-use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
+use kernel::model::WallTime;
 use kernel::report::view::StatusView;
 
 use super::shop::{SOON, Shop, ShopOptions};
-use crate::fleet::eventually;
-use crate::fleet::servers::http_app::LocalApp;
+use fleet::servers::http_app::LocalApp;
 
 const PROBES: usize = 1000;
-const INTERVAL: Duration = Duration::from_secs(2);
 
-/// Returns the CPU time that a process has used, in seconds.
-fn cpu_seconds(pid: i32) -> Result<f64> {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    let fields: Vec<&str> = stat.rsplit_once(") ").context("a stat")?.1.split(' ').collect();
-    let ticks: u64 = fields[11].parse::<u64>()? + fields[12].parse::<u64>()?;
-    // USER_HZ is 100 wherever Linux runs.
-    Ok(ticks as f64 / 100.0)
-}
-
-/// Returns the maximum age of the probes' latest observations, excluding the hanging probe.
-fn max_observation_age(status: &StatusView) -> Option<Duration> {
-    let hanging = |name: &str| name == "hanging";
-    let mut ages = Vec::new();
-    for probe in status.probes.iter().filter(|probe| !hanging(probe.name.as_str())) {
-        ages.push(status.at.since(probe.last_seen?));
-    }
-    ages.into_iter().max()
+/// Returns the time of the oldest of the probes' latest observations, excluding the hanging probe.
+fn oldest_observation(status: &StatusView) -> Option<WallTime> {
+    status.probes.iter().filter(|probe| probe.name.as_str() != "hanging").map(|probe| probe.last_seen).min()?
 }
 
 async fn start_apps() -> Result<(Vec<LocalApp>, String)> {
@@ -48,35 +32,24 @@ async fn start_apps() -> Result<(Vec<LocalApp>, String)> {
     Ok((apps, extra_config))
 }
 
+/// Whether they start on time is measured by `make bench-detect`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn thousand_probes_start_on_time() -> Result<()> {
+async fn thousand_probes_go_on_beside_a_hung_one() -> Result<()> {
     let (_apps, extra_config) = start_apps().await?;
     let shop = Shop::open(ShopOptions { extra_config: &extra_config, ..ShopOptions::default() }).await?;
     let mut daemon = shop.command(&["run"]).start()?;
     let client = shop.client()?;
-    daemon
-        .wait_ready(SOON, "each probe to be seen", async || {
-            max_observation_age(&client.status().await?).context("not all were seen")
-        })
-        .await?;
-    let (started, before, rss) = (std::time::Instant::now(), cpu_seconds(daemon.pid())?, daemon.rss()?);
-    let mut worst = Duration::ZERO;
-    let mut rounds = 0;
-    eventually(SOON, "three intervals", async || {
-        let status = client.status().await?;
-        worst = worst.max(max_observation_age(&status).context("a probe was forgotten")?);
-        rounds += 1;
-        ensure!(started.elapsed() > INTERVAL * 3, "{:?}", started.elapsed());
-        Ok(())
-    })
-    .await?;
-    let used = (cpu_seconds(daemon.pid())? - before) / started.elapsed().as_secs_f64() * 100.0;
-    println!("{PROBES} probes every {INTERVAL:?}: {used:.0} % of a processor, {} MiB", rss / (1 << 20));
-    println!("the oldest look was {worst:?} old in {rounds} looks at the status");
-    // An observation is at most one interval old, plus the attempt's duration on a busy machine.
-    assert!(worst < INTERVAL * 2, "a start was delayed: {worst:?}");
-    let status = client.status().await?;
-    assert_eq!(status.probes.len(), PROBES);
-    assert!(status.tilt_until.is_none() && status.in_doubt.is_none());
+    let mut since = None;
+    for _ in 0..3 {
+        let is_renewed = async || {
+            let status = client.status().await?;
+            ensure!(oldest_observation(&status) > since, "{:?}", oldest_observation(&status));
+            Ok(status)
+        };
+        let status = daemon.wait_ready(SOON, "each probe to be seen again", is_renewed).await?;
+        assert_eq!(status.probes.len(), PROBES);
+        assert!(status.in_doubt.is_none());
+        since = Some(status.at);
+    }
     Ok(())
 }

@@ -7,9 +7,9 @@ use anyhow::{Context, Result, ensure};
 use kernel::report::view::StepStateView;
 
 use super::shop::{SOON, Shop, ShopOptions, assert_contains};
-use crate::fleet::eventually;
-use crate::fleet::servers::http_app::MockResponse;
-use crate::fleet::servers::prometheus::Prometheus;
+use fleet::eventually;
+use fleet::servers::http_app::MockResponse;
+use fleet::servers::prometheus::Prometheus;
 
 /// Asserts that `promtool check metrics` reports nothing.
 fn lint(metrics: &str) -> Result<()> {

@@ -9,10 +9,10 @@ use anyhow::{Context, Result, ensure};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::fleet::child::{Proc, command, run};
-use crate::fleet::process::{Failoverd, RunningProcess};
-use crate::fleet::servers::http_app::LocalApp;
-use crate::fleet::{eventually, scratch_dir};
+use fleet::child::{Proc, command, run};
+use fleet::process::{Failoverd, RunningProcess};
+use fleet::servers::http_app::LocalApp;
+use fleet::{eventually, scratch_dir};
 
 /// The heap that one more probe keeps, in bytes.
 const BYTES_PER_PROBE: i64 = 2_800;

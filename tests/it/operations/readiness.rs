@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use anyhow::{Result, ensure};
 
 use super::shop::{SOON, Shop, ShopOptions, assert_contains, stop};
-use crate::fleet::eventually;
+use fleet::eventually;
 
 fn write_script(shop: &Shop, text: &str) -> Result<()> {
     let path = shop.dir().join("prepare.sh");

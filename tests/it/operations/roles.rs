@@ -4,8 +4,8 @@ use anyhow::{Result, ensure};
 use kernel::report::view::StandbyState;
 
 use super::shop::{SOON, Shop, ShopOptions, assert_contains};
-use crate::fleet::eventually;
-use crate::fleet::servers::redis::{Redis, RedisOptions};
+use fleet::eventually;
+use fleet::servers::redis::{Redis, RedisOptions};
 
 async fn wait_for_roles(shop: &Shop, active: &str, standby: StandbyState) -> Result<()> {
     shop.wait_for_status(&format!("cart to run in {active} with a standby that is {standby}"), |status| {

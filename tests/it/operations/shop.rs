@@ -11,9 +11,9 @@ use kernel::report::view::{IncidentView, RunView, StatusView, StepStateView};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::fleet::process::{Failoverd, ProcessOutput, RunningProcess};
-use crate::fleet::servers::http_app::{LocalApp, MockResponse};
-use crate::fleet::{canary, eventually, port, scratch_dir};
+use fleet::process::{Failoverd, ProcessOutput, RunningProcess};
+use fleet::servers::http_app::{LocalApp, MockResponse};
+use fleet::{canary, eventually, port, scratch_dir};
 
 /// The binary under test.
 pub const BINARY: &str = env!("CARGO_BIN_EXE_failoverd");
@@ -176,7 +176,7 @@ webhook = {{ url = "{chat}" }}
 
     /// Fetches `path` from the metrics port and returns the status and body.
     pub async fn get(&self, path: &str) -> Result<(u16, String)> {
-        let response = crate::fleet::http_client().get(format!("http://{}{path}", self.metrics())).send().await?;
+        let response = fleet::http_client().get(format!("http://{}{path}", self.metrics())).send().await?;
         let (status, text) = (response.status().as_u16(), response.text().await?);
         canary::assert_no_secret(path, text.as_bytes());
         Ok((status, text))

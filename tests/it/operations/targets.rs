@@ -5,8 +5,8 @@ use kernel::model::{Health, JournalEntry, RunResult};
 use kernel::report::view::StatusView;
 
 use super::shop::{SOON, Shop, ShopOptions, assert_contains, stop};
-use crate::fleet::eventually;
-use crate::fleet::servers::redis::{Redis, RedisOptions};
+use fleet::eventually;
+use fleet::servers::redis::{Redis, RedisOptions};
 
 fn config(primary: &Redis, replica: &Redis) -> String {
     format!(

@@ -3,8 +3,8 @@
 use anyhow::{Context, Result, ensure};
 use tokio::process::Command;
 
-use crate::fleet::eventually;
 use crate::operations::shop::{BINARY, SOON, Shop, ShopOptions, assert_contains};
+use fleet::eventually;
 
 const SERVICE: &str = "payments-ledger-reconciliation";
 /// The parts of names that no line may begin or end within.

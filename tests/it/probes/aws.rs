@@ -13,10 +13,10 @@ use serde_json::{Value, json};
 
 use super::{LONG_TIMEOUT, SHORT_TIMEOUT, assert_observed, observe, parse_kind};
 use crate::actions::{CANARY, WAIT_TIMEOUT, aws_clients};
-use crate::fleet::aws::api::db_arn;
-use crate::fleet::aws::cbor::AwsCbor;
-use crate::fleet::aws::moto::{Fault, FaultKind, Moto, SECRET_KEY};
-use crate::fleet::{merged, port};
+use fleet::aws::api::db_arn;
+use fleet::aws::cbor::AwsCbor;
+use fleet::aws::moto::{Fault, FaultKind, Moto, SECRET_KEY};
+use fleet::{merged, port};
 use kernel::model::{CauseKind, Health, ProbeObservation};
 
 const EAST: &str = "us-east-1";
@@ -276,7 +276,7 @@ async fn s3_age_requires_recent_matching_object() -> Result<()> {
     assert!(text.contains("1 smaller than 11 bytes"), "{text}");
     assert_healthy(&probe_for(json!({ "at_least_bytes": 10 }))).await;
     let strict = probe_for(json!({ "max_age": "1s" }));
-    let too_old = crate::fleet::eventually(WAIT_TIMEOUT, "the object to be older than a second", async || {
+    let too_old = fleet::eventually(WAIT_TIMEOUT, "the object to be older than a second", async || {
         let observation = observe(&strict).await;
         anyhow::ensure!(observation.health() == Health::Down, "{observation:?}");
         Ok(observation)

@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 
 use super::{LONG_TIMEOUT, assert_observed, expect_facts, observe, parse_kind};
 use crate::actions::{ActionUnderTest, aws_clients, expect_in_progress};
-use crate::fleet::aws::cbor::AwsCbor;
-use crate::fleet::aws::moto::Moto;
-use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
-use crate::fleet::{merged, serve};
+use fleet::aws::cbor::AwsCbor;
+use fleet::aws::moto::Moto;
+use fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
+use fleet::{merged, serve};
 use kernel::model::{CauseKind, Epoch, Health, Role};
 
 const WEST: &str = "us-west-2";
@@ -141,7 +141,7 @@ async fn postgres_probe_reads_the_lag_of_an_aurora_secondary() -> Result<()> {
     assert_lags_by_500_s(&probe).await;
     // A secondary without a lag value could be this server, so the lag becomes unknown.
     primary.sql("INSERT INTO lags VALUES (-1, 'epoch')").await?;
-    crate::fleet::eventually(LONG_TIMEOUT, "the lag to be unknown", async || {
+    fleet::eventually(LONG_TIMEOUT, "the lag to be unknown", async || {
         expect_facts(&probe).await.lag.is_none().then_some(()).context("it is known")
     })
     .await

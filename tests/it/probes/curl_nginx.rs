@@ -7,9 +7,9 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::fleet::child::command;
-use crate::fleet::servers::nginx::Nginx;
-use crate::fleet::{port, scratch_dir};
+use fleet::child::command;
+use fleet::servers::nginx::Nginx;
+use fleet::{port, scratch_dir};
 
 const LOCATIONS: &str = r#"
     location = / { add_header X-Region east; return 200 '{"status":"pass"}'; }

@@ -12,8 +12,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::*;
-use crate::fleet::child::command;
-use crate::fleet::scratch_dir;
+use fleet::child::command;
+use fleet::scratch_dir;
 
 const CASES: usize = 300;
 

@@ -3,7 +3,7 @@ use kernel::model::{CauseKind, Health};
 use serde_json::json;
 
 use super::{assert_observed, assert_times_out, build_probe, observe};
-use crate::fleet::servers::dns::Dns;
+use fleet::servers::dns::Dns;
 
 #[tokio::test]
 async fn reports_current_answers_of_real_name_server() -> Result<()> {

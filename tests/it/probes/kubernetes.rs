@@ -16,10 +16,10 @@ use serde_json::{Value, json};
 
 use super::{LONG_TIMEOUT, SHORT_TIMEOUT, assert_observed, build_probe, observe};
 use crate::actions::kube::{kubectl, kubectl_with, velero};
-use crate::fleet::eventually;
-use crate::fleet::inject::proxy::{Mode, Proxy};
-use crate::fleet::kube::{ADMIN, BACKUP_CONTEXT, Kube, RESTRICTED_CONTEXT};
-use crate::fleet::merged;
+use fleet::eventually;
+use fleet::inject::proxy::{Mode, Proxy};
+use fleet::kube::{ADMIN, BACKUP_CONTEXT, Kube, RESTRICTED_CONTEXT};
+use fleet::merged;
 use kernel::model::{CauseKind, Health};
 
 fn kube_probe(kubeconfig: &Path, kind: &str, overrides: Value) -> Arc<dyn AnyProbe> {

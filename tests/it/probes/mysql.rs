@@ -6,9 +6,9 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use super::{LONG_TIMEOUT, assert_observed, assert_times_out, build_probe, expect_facts, observe};
-use crate::fleet::eventually;
-use crate::fleet::inject::proxy::Mode;
-use crate::fleet::servers::mysql::{Mysql, PASSWORD, Product};
+use fleet::eventually;
+use fleet::inject::proxy::Mode;
+use fleet::servers::mysql::{Mysql, PASSWORD, Product};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn login_and_tls_follow_the_settings_of_the_mysql_client() -> Result<()> {

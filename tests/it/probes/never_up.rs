@@ -9,9 +9,9 @@ use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::*;
-use crate::fleet::child::command;
-use crate::fleet::process::Failoverd;
-use crate::fleet::{eventually, scratch_dir};
+use fleet::child::command;
+use fleet::process::Failoverd;
+use fleet::{eventually, scratch_dir};
 
 const BINARY: &str = env!("CARGO_BIN_EXE_failoverd");
 

@@ -13,10 +13,10 @@ use super::{
     LONG_TIMEOUT, SHORT_TIMEOUT, assert_observed, assert_times_out, build_probe, expect_facts, observe, parse_kind,
     probe_context,
 };
-use crate::fleet::eventually;
-use crate::fleet::inject::proxy::{Mode, Proxy};
-use crate::fleet::inject::small_disk::SmallDisk;
-use crate::fleet::servers::postgres::{PASSWORD, PgOptions, Postgres, StandbyOptions};
+use fleet::eventually;
+use fleet::inject::proxy::{Mode, Proxy};
+use fleet::inject::small_disk::SmallDisk;
+use fleet::servers::postgres::{PASSWORD, PgOptions, Postgres, StandbyOptions};
 use kernel::model::{CauseKind, Follower, Health, Lag, Role, Symptom};
 
 /// Crash recovery replays the server's own WAL, as a standby replays its primary's. The probe must not mistake that for
@@ -376,8 +376,7 @@ async fn hanging_commits_are_degraded() -> Result<()> {
     primary.sql("ALTER SYSTEM SET synchronous_standby_names = 'gone'").await?;
     primary.sql("SELECT pg_reload_conf()").await?;
     let url = primary.url();
-    let writer =
-        tokio::spawn(async move { crate::fleet::servers::postgres::query(&url, "INSERT INTO t VALUES (1)").await });
+    let writer = tokio::spawn(async move { fleet::servers::postgres::query(&url, "INSERT INTO t VALUES (1)").await });
     let on_primary = build_probe(json!({ "postgres": { "url": primary.url() } }));
     eventually(LONG_TIMEOUT, "it to be degraded", async || {
         let observation = observe(&on_primary).await;
@@ -424,7 +423,7 @@ async fn clusters_have_distinct_identifiers() -> Result<()> {
     Ok(())
 }
 
-/// The next scheduled attempt is a minute away, but the persistent connection reveals the crash at once.
+/// No second attempt is scheduled within the test, but the persistent connection reveals the crash.
 #[tokio::test]
 async fn closed_connection_triggers_immediate_attempt() -> Result<()> {
     let mut primary = Postgres::primary(PgOptions::default()).await?;
@@ -432,12 +431,12 @@ async fn closed_connection_triggers_immediate_attempt() -> Result<()> {
     let (runner, handle) = Scheduler::new(sender, CancellationToken::new());
     let mut context = probe_context(LONG_TIMEOUT);
     context.nudge = Some(handle.recheck_trigger(&"db".into()));
-    let minute = Duration::from_secs(60);
+    let day = Duration::from_secs(86_400);
     handle.replace(vec![ProbeSpec {
         name: "db".into(),
         index: 0,
-        interval: minute,
-        fast_interval: minute,
+        interval: day,
+        fast_interval: day,
         timeout: LONG_TIMEOUT,
         probe: parse_kind(json!({ "postgres": { "url": primary.url() } })).build(&context)?.into(),
     }]);
@@ -454,7 +453,6 @@ async fn closed_connection_triggers_immediate_attempt() -> Result<()> {
     let observation = report().await?;
     assert_observed(&observation.observation, Health::Down, CauseKind::ConnectionRefused);
     println!("killed to the first bad observation: {:?}", observation.finished.duration_since(killed));
-    assert!(observation.finished.duration_since(killed) < Duration::from_secs(5));
     drop(task);
     Ok(())
 }

@@ -12,8 +12,8 @@ use providers::sdk::config::SecretText;
 use serde_json::json;
 
 use super::{LONG_TIMEOUT, assert_observed, build_probe, expect_facts, observe};
-use crate::fleet::child::unprivileged_ids;
-use crate::fleet::servers::postgres::{PASSWORD, PgOptions, Postgres};
+use fleet::child::unprivileged_ids;
+use fleet::servers::postgres::{PASSWORD, PgOptions, Postgres};
 use kernel::model::{CauseKind, Health};
 
 /// A query that fails if the session is not encrypted.

@@ -10,11 +10,11 @@ use serde_json::{Value, json};
 
 use super::{LONG_TIMEOUT, SHORT_TIMEOUT, assert_observed, build_probe, observe};
 use crate::actions::{CANARY, secret_file};
-use crate::fleet::eventually;
-use crate::fleet::inject::proxy::{Mode, Proxy};
-use crate::fleet::merged;
-use crate::fleet::servers::http_app::{LocalApp, MockResponse};
-use crate::fleet::servers::prometheus::Prometheus;
+use fleet::eventually;
+use fleet::inject::proxy::{Mode, Proxy};
+use fleet::merged;
+use fleet::servers::http_app::{LocalApp, MockResponse};
+use fleet::servers::prometheus::Prometheus;
 use kernel::model::{CauseKind, Health};
 
 fn metrics_response(text: &str) -> Option<MockResponse> {

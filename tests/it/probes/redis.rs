@@ -7,8 +7,8 @@ use providers::sdk::config::SecretText;
 use serde_json::json;
 
 use super::{LONG_TIMEOUT, assert_observed, assert_times_out, build_probe, expect_facts, observe};
-use crate::fleet::eventually;
-use crate::fleet::servers::redis::{Redis, RedisOptions};
+use fleet::eventually;
+use fleet::servers::redis::{Redis, RedisOptions};
 use kernel::model::{CauseKind, Health, Role, Symptom};
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use kernel::model::Aspect;
 
 use super::{check_finding, evaluate_readiness, evaluate_with_baseline, get_finding, precheck};
 use crate::actions::aws_clients;
-use crate::fleet::aws::moto::{Fault, FaultKind, Moto};
+use fleet::aws::moto::{Fault, FaultKind, Moto};
 
 const PROMOTE_STEP: &str =
     r#"promote.rds.promote_read_replica = { region = "us-west-2", instance = "shop-replica", replica_of = "shop" }"#;
@@ -110,7 +110,7 @@ async fn zone_record_and_target_must_exist() -> Result<()> {
     let moto = Moto::start().await?;
     let zone = moto.create_zone("shop.example").await?;
     moto.upsert_alias(&zone, "api.shop.example", "east.elb.example", "Z1").await?;
-    let backup = crate::fleet::servers::http_app::LocalApp::start("backup").await?;
+    let backup = fleet::servers::http_app::LocalApp::start("backup").await?;
     let port = url::Url::parse(&backup.url())?.port().unwrap_or_default();
     let clients = aws_clients(moto.port());
     let step = |zone: &str, name: &str| {
@@ -130,7 +130,7 @@ async fn zone_record_and_target_must_exist() -> Result<()> {
     check_finding(&readiness, Aspect::Exists, "record apo.shop.example", "not_ready", "no such record")?;
     let readiness = evaluate_readiness(&step("Z0NOTHING", "api.shop.example"), &serving, &clients).await?;
     check_finding(&readiness, Aspect::Exists, "zone Z0NOTHING", "not_ready", "NoSuchHostedZone")?;
-    let closed = format!("[readiness]\nports = [{}]", crate::fleet::port()?);
+    let closed = format!("[readiness]\nports = [{}]", fleet::port()?);
     let readiness = evaluate_readiness(&step(&zone, "api.shop.example"), &closed, &clients).await?;
     check_finding(&readiness, Aspect::Serves, "127.0.0.1", "not_ready", "does not serve")?;
 
@@ -147,7 +147,7 @@ async fn zone_record_and_target_must_exist() -> Result<()> {
 async fn dependency_on_failed_region_is_reported() -> Result<()> {
     let moto = setup_replica().await?;
     let clients = aws_clients(moto.port());
-    let hooks = crate::fleet::servers::http_app::LocalApp::start("hooks").await?;
+    let hooks = fleet::servers::http_app::LocalApp::start("hooks").await?;
     let steps = format!(
         "{PROMOTE_STEP}\nroute.route53.upsert_alias = {{ zone = \"Z1\", name = \"api.shop.example\", values = [\"127.0.0.1\"] }}\n\
          route.after = [\"promote\"]\ntell.http.request = {{ url = \"{}\", idempotent = true }}\n\
@@ -182,7 +182,7 @@ async fn records_that_route_53_swaps_by_itself_endanger_only_a_service_with_a_da
     for (region, role) in [("us-east-1", "PRIMARY"), ("us-west-2", "SECONDARY")] {
         let check = moto.create_health_check(region).await?;
         let policy = format!("<SetIdentifier>{region}</SetIdentifier><Failover>{role}</Failover><TTL>");
-        let record = crate::fleet::aws::api::record_xml("api.shop.example", "A", 60, "127.0.0.1")
+        let record = fleet::aws::api::record_xml("api.shop.example", "A", 60, "127.0.0.1")
             .replace("<TTL>", &policy)
             .replace("</ResourceRecords>", &format!("</ResourceRecords><HealthCheckId>{check}</HealthCheckId>"));
         moto.change_records(&zone, &[("CREATE", &record)]).await?;

@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use super::{check_finding, evaluate_readiness, get_finding};
 use crate::actions::kube::{kubectl, kubectl_with};
 use crate::actions::{ActionUnderTest, WAIT_TIMEOUT, clients, expect_accepted};
-use crate::fleet::eventually;
-use crate::fleet::kube::{BACKUP_CONTEXT, Kube, deployment};
+use fleet::eventually;
+use fleet::kube::{BACKUP_CONTEXT, Kube, deployment};
 
 fn kube_action(kube: &Kube, operation: &str, mut params: Value) -> ActionUnderTest {
     (params["kubeconfig"], params["context"]) = (json!(kube.kubeconfig()), json!(BACKUP_CONTEXT));

@@ -7,8 +7,8 @@ use kernel::model::Aspect;
 
 use super::{check_finding, evaluate_readiness, evaluate_with_baseline, get_finding};
 use crate::actions::{clients, secret_file};
-use crate::fleet::eventually;
-use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
+use fleet::eventually;
+use fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
 
 #[tokio::test]
 async fn standby_must_match_cluster_and_be_streaming() -> Result<()> {

@@ -9,7 +9,7 @@ use kernel::model::Aspect;
 use super::{check_finding, evaluate_readiness, evaluate_with_baseline};
 use crate::actions::clients;
 use crate::actions::kube::{kubectl, kubectl_with};
-use crate::fleet::kube::{BACKUP_CONTEXT, Kube, RESTRICTED_CONTEXT};
+use fleet::kube::{BACKUP_CONTEXT, Kube, RESTRICTED_CONTEXT};
 
 #[tokio::test]
 async fn checks_deployment_quota_and_permissions() -> Result<()> {

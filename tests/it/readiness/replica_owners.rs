@@ -13,9 +13,9 @@ use super::controllers::{create_object, define_crd};
 use super::{BASE_CONFIG, check_finding, evaluate_readiness};
 use crate::actions::kube::{kubectl, kubectl_with};
 use crate::actions::{ActionUnderTest, WAIT_TIMEOUT, clients, expect_accepted, expect_done, expect_not_done};
-use crate::fleet::eventually;
-use crate::fleet::kube::{BACKUP_CONTEXT, Kube, deployment};
 use crate::permissions::impersonating_kubeconfig;
+use fleet::eventually;
+use fleet::kube::{BACKUP_CONTEXT, Kube, deployment};
 
 /// A cluster, and the kubeconfig of failoverd's service account in it.
 struct Harness {

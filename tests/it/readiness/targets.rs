@@ -61,7 +61,7 @@ async fn expiring_certificate_and_unreachable_target_are_detected() -> Result<()
     let (_, other_ca) = start_tls_server(90).await?;
     let readiness = evaluate_readiness(&step(port, other_ca.path()), "", &clients).await?;
     check_finding(&readiness, Aspect::Serves, "127.0.0.1", "not_ready", "certificate")?;
-    let readiness = evaluate_readiness(&step(crate::fleet::port()?, ca.path()), "", &clients).await?;
+    let readiness = evaluate_readiness(&step(fleet::port()?, ca.path()), "", &clients).await?;
     check_finding(&readiness, Aspect::Serves, "127.0.0.1", "not_ready", "does not serve")
 }
 

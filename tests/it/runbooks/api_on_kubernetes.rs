@@ -11,14 +11,14 @@ use serde_json::{Value, json};
 
 use super::example_env::{ExampleEnv, FinishedRun, TcpSink, assert_done_except};
 use super::external::{create_db_at_port, jsonpath, kubectl, make_executable, psql, received_values};
-use crate::fleet::aws::cbor::AwsCbor;
-use crate::fleet::aws::moto::Moto;
-use crate::fleet::child::command;
-use crate::fleet::eventually;
-use crate::fleet::kube::{BACKUP_CONTEXT, Kube};
-use crate::fleet::servers::http_app::{LocalApp, MockResponse};
-use crate::fleet::servers::postgres::{PASSWORD, PgOptions, Postgres, bin_dir};
-use crate::fleet::servers::redis::{Redis, RedisOptions};
+use fleet::aws::cbor::AwsCbor;
+use fleet::aws::moto::Moto;
+use fleet::child::command;
+use fleet::eventually;
+use fleet::kube::{BACKUP_CONTEXT, Kube};
+use fleet::servers::http_app::{LocalApp, MockResponse};
+use fleet::servers::postgres::{PASSWORD, PgOptions, Postgres, bin_dir};
+use fleet::servers::redis::{Redis, RedisOptions};
 
 const EAST: &str = "us-east-1";
 /// The region of the SNS topics.
@@ -185,7 +185,7 @@ async fn database_fails_over_to_standby() -> Result<()> {
         let mut psql = command(bin_dir().join("psql"));
         psql.args(["-XAtq", "-d", &cardapp.db.url(), "-c", "BEGIN; LOCK users; SELECT pg_sleep(60)"]);
         let log = tempfile::NamedTempFile::new()?;
-        sessions.push((crate::fleet::child::Proc::start("psql", psql, log.path())?, log));
+        sessions.push((fleet::child::Proc::start("psql", psql, log.path())?, log));
     }
     eventually(TIMEOUT, "the chat to be told of blocked sessions", async || {
         ensure!(cardapp.slack_received("database-blocked"), "not yet");

@@ -13,13 +13,13 @@ use super::external::{
     aws_cli, create_db_at_port, create_service, create_velero_backup, install_script, jsonpath, kubectl, psql,
     read_secret, received_values, restored_backups, start_cron_job, start_velero, upload_backup,
 };
-use crate::fleet::aws::moto::{Fault, FaultKind, Moto};
-use crate::fleet::eventually;
-use crate::fleet::kube::{BACKUP_CONTEXT, Kube, deployment};
-use crate::fleet::servers::dns::Dns;
-use crate::fleet::servers::http_app::{LocalApp, MockResponse};
-use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
-use crate::fleet::servers::prometheus::Prometheus;
+use fleet::aws::moto::{Fault, FaultKind, Moto};
+use fleet::eventually;
+use fleet::kube::{BACKUP_CONTEXT, Kube, deployment};
+use fleet::servers::dns::Dns;
+use fleet::servers::http_app::{LocalApp, MockResponse};
+use fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
+use fleet::servers::prometheus::Prometheus;
 
 const EAST: &str = "us-east-1";
 const WEST: &str = "us-west-2";
@@ -471,6 +471,7 @@ async fn cluster_is_recovered_on_a_real_api_server() -> Result<()> {
 
 /// Scenario 3.
 #[tokio::test]
+#[ignore = "make faults"]
 async fn region_is_recovered_on_a_real_api_server() -> Result<()> {
     let mut platform = Platform::start().await?;
     let (prod, dr) = (Kube::fake().await?, Kube::real().await?);

@@ -19,9 +19,9 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
-use crate::fleet::kube::Kube;
-use crate::fleet::process::{Failoverd, ProcessOutput, RunningProcess};
-use crate::fleet::{eventually, scratch_dir};
+use fleet::kube::Kube;
+use fleet::process::{Failoverd, ProcessOutput, RunningProcess};
+use fleet::{eventually, scratch_dir};
 
 /// The reason with which the daemon aborts a run after it got no CPU for a moment.
 const STALLED: &str = "the loop stalled before the first change";
@@ -133,7 +133,7 @@ impl ExampleEnv {
             let config: Value = serde_json::to_value(::kube::config::Kubeconfig::read_from(kube.kubeconfig())?)?;
             clusters.push(json!({ "name": context, "cluster": config["clusters"][0]["cluster"] }));
             // kube's serialization omits secrets, so the token is added here.
-            let token = crate::fleet::kube::ADMIN.1;
+            let token = fleet::kube::ADMIN.1;
             users.push(json!({ "name": context, "user": { "token": token } }));
             context_entries.push(json!({ "name": context, "context": { "cluster": context, "user": context } }));
         }

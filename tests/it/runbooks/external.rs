@@ -15,11 +15,11 @@ use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 
 use super::example_env::ExampleEnv;
-use crate::fleet::aws::moto::Moto;
-use crate::fleet::child::command;
-use crate::fleet::kube::{BACKUP_CONTEXT, Kube};
-use crate::fleet::servers::postgres::bin_dir;
-use crate::fleet::venv_bin;
+use fleet::aws::moto::Moto;
+use fleet::child::command;
+use fleet::kube::{BACKUP_CONTEXT, Kube};
+use fleet::servers::postgres::bin_dir;
+use fleet::venv_bin;
 
 /// Interval at which a test double polls for work.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -273,7 +273,7 @@ pub async fn start_cron_job(
 }
 
 /// Returns the string at `key` in the JSON body of each request that `app` received.
-pub fn received_values(app: &crate::fleet::servers::http_app::LocalApp, key: &str) -> Result<Vec<String>> {
+pub fn received_values(app: &fleet::servers::http_app::LocalApp, key: &str) -> Result<Vec<String>> {
     let requests = app.recorded_requests();
     let bodies = requests.iter().filter(|requests| !requests.body.is_empty());
     bodies

@@ -11,13 +11,13 @@ use serde_json::Value;
 
 use super::example_env::{ExampleEnv, assert_done_except};
 use super::external::{create_db_at_port, install_script, jsonpath, kubectl, psql, psql_with, upload_backup};
-use crate::fleet::aws::moto::{Fault, FaultKind, Moto};
-use crate::fleet::eventually;
-use crate::fleet::kube::{BACKUP_CONTEXT, Kube, deployment};
-use crate::fleet::servers::dns::Dns;
-use crate::fleet::servers::http_app::{LocalApp, MockResponse};
-use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
-use crate::fleet::servers::redis::{Redis, RedisOptions};
+use fleet::aws::moto::{Fault, FaultKind, Moto};
+use fleet::eventually;
+use fleet::kube::{BACKUP_CONTEXT, Kube, deployment};
+use fleet::servers::dns::Dns;
+use fleet::servers::http_app::{LocalApp, MockResponse};
+use fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
+use fleet::servers::redis::{Redis, RedisOptions};
 
 const EAST: &str = "us-east-1";
 const WEST: &str = "us-west-2";
@@ -167,6 +167,7 @@ fn env_var(deployment: &Deployment, name: &str) -> Option<String> {
 
 /// Sections 4.1, 3.3, 4.2 and 5.
 #[tokio::test]
+#[ignore = "make faults"]
 async fn region_fails_over_to_a_real_api_server() -> Result<()> {
     let mut company = Company::start().await?;
     let (zone, dns) = company.create_cloud_resources(NO_RESTORE).await?;

@@ -18,10 +18,10 @@ use super::external::{
     received_values, redis_cli, restored_backups, start_velero, upload_backup,
 };
 use crate::actions::cloudflare::MockCloudflare;
-use crate::fleet::eventually;
-use crate::fleet::kube::{BACKUP_CONTEXT, Kube};
-use crate::fleet::servers::http_app::{LocalApp, MockResponse};
-use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
+use fleet::eventually;
+use fleet::kube::{BACKUP_CONTEXT, Kube};
+use fleet::servers::http_app::{LocalApp, MockResponse};
+use fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
 
 /// Deploys the services, with labels that name their dependencies.
 async fn deploy_services(kube: &Kube) -> Result<()> {
@@ -300,6 +300,7 @@ async fn fail_over_database(payapp: &mut Payapp) -> Result<()> {
 
 /// Scenario 3, triggered by outages: first a zone, then the primary and the Redis master that were in it.
 #[tokio::test]
+#[ignore = "make faults"]
 async fn zone_is_evacuated_on_a_real_api_server() -> Result<()> {
     let mut payapp = Payapp::start().await?;
     let kube = Kube::real().await?;

@@ -13,15 +13,15 @@ use crate::actions::{
     ActionUnderTest, clients, expect_accepted, expect_done, expect_impossible, expect_in_progress, expect_not_done,
     expect_unknown,
 };
-use crate::fleet::eventually;
-use crate::fleet::merged;
-use crate::fleet::servers::postgres::query;
-use crate::fleet::two_way::TIMEOUT;
-use crate::fleet::two_way::campaign::{self, faults};
-use crate::fleet::two_way::cloudnativepg::{Topology, cluster_name};
-use crate::fleet::two_way::database::{Database, Fault, Location, REGIONS};
 use crate::probes::marks::only_independent_daemons_notice_each_other;
 use crate::probes::{build_probe, expect_facts};
+use fleet::eventually;
+use fleet::merged;
+use fleet::servers::postgres::query;
+use fleet::two_way::TIMEOUT;
+use fleet::two_way::campaign::{self, faults};
+use fleet::two_way::cloudnativepg::{Topology, cluster_name};
+use fleet::two_way::database::{Database, Fault, Location, REGIONS};
 
 /// The third switchover meets the demotion token of the first.
 #[tokio::test(flavor = "multi_thread")]

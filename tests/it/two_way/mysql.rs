@@ -3,10 +3,10 @@
 use anyhow::Result;
 
 use super::BINARY;
-use crate::fleet::servers::mysql::Product;
-use crate::fleet::two_way::campaign::{self, faults};
-use crate::fleet::two_way::database::Fault;
-use crate::fleet::two_way::mysql::MysqlPair;
+use fleet::servers::mysql::Product;
+use fleet::two_way::campaign::{self, faults};
+use fleet::two_way::database::Fault;
+use fleet::two_way::mysql::MysqlPair;
 
 async fn run(product: Product, faults: &[Fault], switchovers: usize) -> Result<()> {
     campaign::run(BINARY, Box::new(MysqlPair::start(product).await?), faults, switchovers).await

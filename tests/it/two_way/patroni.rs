@@ -11,13 +11,13 @@ use serde_json::{Value, json};
 
 use super::BINARY;
 use crate::actions::{ActionUnderTest, WAIT_TIMEOUT, clients, expect_accepted, expect_impossible, expect_not_done};
-use crate::fleet::eventually;
-use crate::fleet::servers::patroni::Version;
-use crate::fleet::servers::postgres::query;
-use crate::fleet::two_way::campaign;
-use crate::fleet::two_way::database::Fault;
-use crate::fleet::two_way::patroni::{Boot, PatroniPair};
 use crate::probes::marks::only_independent_daemons_notice_each_other;
+use fleet::eventually;
+use fleet::servers::patroni::Version;
+use fleet::servers::postgres::query;
+use fleet::two_way::campaign;
+use fleet::two_way::database::Fault;
+use fleet::two_way::patroni::{Boot, PatroniPair};
 
 async fn run(version: Version, boot: Boot, faults: &[Fault], switchovers: usize) -> Result<()> {
     campaign::run(BINARY, Box::new(PatroniPair::start(version, boot).await?), faults, switchovers).await

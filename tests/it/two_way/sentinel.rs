@@ -3,9 +3,9 @@
 use anyhow::Result;
 
 use super::BINARY;
-use crate::fleet::two_way::campaign::{self, faults};
-use crate::fleet::two_way::database::Fault;
-use crate::fleet::two_way::sentinel::{Product, SentinelGroup};
+use fleet::two_way::campaign::{self, faults};
+use fleet::two_way::database::Fault;
+use fleet::two_way::sentinel::{Product, SentinelGroup};
 
 /// A `down-after-milliseconds` with which the daemon usually acts before Sentinel does.
 const SLOW: u32 = 5000;

@@ -311,6 +311,7 @@ fn safety_properties_hold_in_every_interleaving() {
 }
 
 #[test]
+#[ignore = "a test of the tester: make sim"]
 fn each_broken_design_has_a_counterexample() {
     for (flaw, property) in [
         (Flaw::NoLeaseMargin, "no two may act at once"),

@@ -33,7 +33,7 @@
 //! | L3 | not here: notifications are tested with real receivers (`tests/it`) |
 //!
 //! The simulator is itself tested by breaking the engine's surroundings (`mutation.rs`) and the engine itself
-//! (`sabotage.rs`, only with the `sabotage` feature). `transcripts.rs` compares a few seeds with snapshots, and
+//! (`sabotage.rs`), which only `make sim` does. `transcripts.rs` compares a few seeds with snapshots, and
 //! `stored.rs` the stored bytes with samples.
 
 mod check;
@@ -48,7 +48,6 @@ mod mutation;
 mod node;
 mod operators;
 mod probes;
-#[cfg(feature = "sabotage")]
 mod sabotage;
 mod setup;
 mod sim;
@@ -86,14 +85,13 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of seeds within which each mutation must be detected.
 const SEEDS_FOR_MUTATION: u64 = 20_000;
 
-/// True under `make sim` and in CI, which play all seeds on an optimized build.
+/// True under `make sim` and in CI, whose kernel is optimized.
 fn is_full_run() -> bool {
     std::env::var_os("SIM_FULL").is_some()
 }
 
 /// Comes before a simulation's first ledger. A short run packs as a release does, so transcripts cover both ways.
 fn choose_packing() {
-    #[cfg(feature = "sabotage")]
     if is_full_run() {
         failoverd_kernel::model::sabotage::pack_early();
     }
@@ -354,7 +352,7 @@ fn engine_restored_from_checkpoint_gives_same_trace() {
 
 /// Tests the checker: each mutation around the engine must be detected as a violation of the expected promise.
 #[test]
-#[cfg_attr(not(feature = "sabotage"), ignore = "`make sim` runs it, with an optimized engine")]
+#[ignore = "a test of the tester: make sim"]
 fn each_mutation_is_detected() {
     let mut undetected = Vec::new();
     for results in parallel(Mutation::ALL.len() as u64, |index| {

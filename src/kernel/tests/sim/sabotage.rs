@@ -20,6 +20,7 @@ fn expected_promises(sabotage: Sabotage) -> &'static [&'static str] {
 }
 
 #[test]
+#[ignore = "a test of the tester: make sim"]
 fn each_sabotage_is_detected() {
     let sabotages = Sabotage::ALL;
     let detection = parallel(sabotages.len() as u64, |index| {

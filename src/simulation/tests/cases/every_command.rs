@@ -5,6 +5,7 @@ use fastrand::Rng;
 use super::*;
 use crate::cli::advice::read_command;
 use crate::simulation::random::Search;
+use crate::simulation::tests::sample_step;
 
 fn pick<T: Clone>(rng: &mut Rng, items: &[T]) -> T {
     items[rng.usize(..items.len())].clone()
@@ -132,7 +133,7 @@ fn play_until(moment: u64) -> Case {
 #[test]
 fn no_command_at_any_moment_causes_doubt_or_harm() {
     // Each round sends all commands at each moment, in another order.
-    for seed in 0..ROUNDS * MOMENTS {
+    for seed in 0..ROUNDS * MOMENTS / sample_step() {
         let (mut case, mut rng) = (play_until(seed % MOMENTS), Rng::with_seed(seed));
         let mut commands = every_command(&case, &mut rng);
         rng.shuffle(&mut commands);
@@ -149,7 +150,7 @@ fn no_command_among_random_faults_causes_doubt_or_harm() {
     use Breach::{
         ActsBesideOtherDaemon, ForbiddenStart, FullerCopyOverwritten, NeedlessStop, ServingSideDemoted, StateInDoubt,
     };
-    for seed in 0..60 {
+    for seed in 0..60 / sample_step() {
         let mut rng = Rng::with_seed(seed);
         let setup =
             Setup { regions: rng.usize(2..=3), services: rng.usize(1..=2), shares_database: true, ..Setup::default() };

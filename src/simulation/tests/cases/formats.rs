@@ -7,6 +7,7 @@ use crate::simulation::history::History;
 use crate::simulation::player::{DEFAULT_START, Player};
 use crate::simulation::random::Search;
 use crate::simulation::script::{Action, DaemonEvent};
+use crate::simulation::tests::sample_step;
 use kernel::journal::state::ledger::Ledger;
 
 const SEEDS: u64 = 48;
@@ -42,7 +43,7 @@ fn is_invented_stop(record: &JournalRecord) -> bool {
 fn random_faults_have_the_same_consequences_before_during_and_after_an_upgrade() {
     use JournalFormat::{SkippedEpochs, Typed};
     let mut has_both_formats = false;
-    for seed in 0..SEEDS {
+    for seed in 0..SEEDS / sample_step() {
         let (regions, services) = (if seed % 4 == 1 { 3 } else { 2 }, if seed % 4 == 2 { 2 } else { 1 });
         let model = Setup { regions, services, shares_database: true, ..Setup::default() }.model();
         let (mut script, drawn) = Search::new(model, read_command).unwrap().draw(seed).unwrap();

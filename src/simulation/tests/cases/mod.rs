@@ -9,7 +9,6 @@ mod every_command;
 mod expectations;
 mod faults;
 mod formats;
-#[cfg(feature = "sabotage")]
 mod harm;
 mod lost_primary;
 mod managed;

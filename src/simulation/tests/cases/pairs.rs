@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::simulation::tests::env_number;
+use crate::simulation::tests::{env_number, sample_step};
 
 /// The time in which the service must be back once the faults have stopped. It is well below its RTO.
 const RECOVERY_SECS: u64 = 90;
@@ -199,8 +199,8 @@ fn why_a_person_must_decide(case: &Case) -> Option<&'static str> {
 
 #[test]
 fn every_pair_of_faults_ends_writable_or_one_command_away() {
-    let pairs: Vec<Pair> =
-        all_pairs().into_iter().step_by(env_number("SIM_PAIRS").unwrap_or(SAMPLE) as usize).collect();
+    let step = env_number("SIM_PAIRS").unwrap_or(SAMPLE * sample_step());
+    let pairs: Vec<Pair> = all_pairs().into_iter().step_by(step as usize).collect();
     if let Some(index) = env_number("SIM_SEED") {
         let (pair, case) = (pairs[index as usize], pairs[index as usize].play(usize::MAX));
         return assert!(pair.judge(&case).is_ok(), "{pair:?}: {:?}\n{}", pair.judge(&case), case.trace());

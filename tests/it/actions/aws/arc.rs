@@ -15,9 +15,9 @@ use crate::actions::{
     ActionUnderTest, aws_clients, expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused,
     expect_unknown, expect_unobservable,
 };
-use crate::fleet::aws::moto::SECRET_KEY;
-use crate::fleet::merged;
-use crate::fleet::serve_at_url;
+use fleet::aws::moto::SECRET_KEY;
+use fleet::merged;
+use fleet::serve_at_url;
 
 const CONTROL_ARN_PREFIX: &str = "arn:aws:route53-recovery-control::123456789012:controlpanel/p/routingcontrol";
 const SAFETY_RULE_ARN: &str = "arn:aws:route53-recovery-control::123456789012:controlpanel/p/safetyrule/one-is-on";

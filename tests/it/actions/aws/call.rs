@@ -11,14 +11,14 @@ use crate::actions::{
     ActionUnderTest, aws_clients, expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused,
     expect_unknown, expect_unobservable,
 };
-use crate::fleet::aws::moto::{Fault, FaultKind, Moto};
-use crate::fleet::child::{command, run};
+use fleet::aws::moto::{Fault, FaultKind, Moto};
+use fleet::child::{command, run};
 
 #[tokio::test]
 async fn every_example_applies_and_compensates() -> Result<()> {
     let moto = Moto::start().await?;
     moto.set_delay("rds_global", Duration::ZERO).await?;
-    let mut python = command(crate::fleet::venv_bin("python")?);
+    let mut python = command(fleet::venv_bin("python")?);
     python.args(["-c", include_str!("aws_calls.py")]).envs(moto.env());
     let names: BTreeMap<String, String> = serde_json::from_str(&run(python, Duration::from_secs(120)).await?)?;
     let example = include_str!("../../../../config/examples/aws-calls.toml").to_owned();

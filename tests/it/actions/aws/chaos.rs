@@ -10,9 +10,9 @@ use providers::registry::actions::KINDS;
 use serde_json::{Value, json};
 
 use crate::actions::aws::rds::fence::{create_security_group, xml_value};
-use crate::fleet::aws::moto::Moto;
-use crate::fleet::eventually;
 use crate::operations::shop::{Shop, ShopOptions};
+use fleet::aws::moto::Moto;
+use fleet::eventually;
 
 const EAST: &str = "us-east-1";
 const WEST: &str = "us-west-2";
@@ -188,8 +188,7 @@ async fn traffic_steps(moto: &Moto) -> Result<Steps> {
     let zone = moto.create_zone("shop.example").await?;
     for set in ["east", "west"] {
         let policy = format!("<SetIdentifier>{set}</SetIdentifier><Weight>1</Weight><TTL>");
-        let xml =
-            crate::fleet::aws::api::record_xml("web.shop.example", "A", 60, "192.0.2.1").replace("<TTL>", &policy);
+        let xml = fleet::aws::api::record_xml("web.shop.example", "A", 60, "192.0.2.1").replace("<TTL>", &policy);
         moto.change_records(&zone, &[("CREATE", &xml)]).await?;
     }
     let control = "arn:aws:route53-recovery-control::123456789012:controlpanel/p/routingcontrol/west";

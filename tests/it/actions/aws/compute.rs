@@ -11,8 +11,8 @@ use crate::actions::{
     ActionUnderTest, aws_clients, expect_accepted, expect_done, expect_impossible, expect_in_progress, expect_not_done,
     expect_refused, expect_unknown,
 };
-use crate::fleet::aws::moto::{Fault, FaultKind, HOLD, Moto};
-use crate::fleet::merged;
+use fleet::aws::moto::{Fault, FaultKind, HOLD, Moto};
+use fleet::merged;
 
 const WEST: &str = "us-west-2";
 

@@ -9,9 +9,9 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use crate::actions::WAIT_TIMEOUT;
-use crate::fleet::process::Failoverd;
-use crate::fleet::serve_at_url;
-use crate::fleet::{eventually, scratch_dir};
+use fleet::process::Failoverd;
+use fleet::serve_at_url;
+use fleet::{eventually, scratch_dir};
 
 /// A daemon's files, and an AWS mock that records the access key of each signed request and rejects it.
 struct Fixture {

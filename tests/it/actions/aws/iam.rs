@@ -7,7 +7,7 @@ use crate::actions::{
     ActionUnderTest, aws_clients, expect_done, expect_impossible, expect_not_done, expect_refused, expect_unknown,
     expect_unobservable,
 };
-use crate::fleet::aws::moto::{Fault, FaultKind, Moto};
+use fleet::aws::moto::{Fault, FaultKind, Moto};
 
 const EAST: &str = "us-east-1";
 const UPDATE_ACCESS_KEY: &str = "UpdateAccessKey";

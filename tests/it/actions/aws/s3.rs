@@ -13,9 +13,9 @@ use crate::actions::{
     ActionUnderTest, aws_clients, expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused,
     expect_unobservable,
 };
-use crate::fleet::aws::moto::{Fault, FaultKind, Moto};
-use crate::fleet::inject::proxy::{Mode, Proxy};
-use crate::fleet::merged;
+use fleet::aws::moto::{Fault, FaultKind, Moto};
+use fleet::inject::proxy::{Mode, Proxy};
+use fleet::merged;
 
 const EAST: &str = "us-east-1";
 const GET_OBJECT: &str = "GetObject";

@@ -12,8 +12,8 @@ use crate::actions::{
     ActionUnderTest, CANARY, aws_clients, expect_accepted, expect_done, expect_impossible, expect_not_done,
     expect_refused, expect_unknown, expect_unobservable, secret_file,
 };
-use crate::fleet::aws::moto::{Fault, FaultKind, Moto};
-use crate::fleet::merged;
+use fleet::aws::moto::{Fault, FaultKind, Moto};
+use fleet::merged;
 
 const WEST: &str = "us-west-2";
 const PUT_SECRET_VALUE: &str = "PutSecretValue";

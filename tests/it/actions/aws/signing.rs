@@ -9,7 +9,7 @@ use providers::sdk::clients::Home;
 use serde_json::json;
 
 use crate::actions::{ActionUnderTest, aws_clients, expect_not_done};
-use crate::fleet::aws::moto::{Fault, FaultKind, Moto};
+use fleet::aws::moto::{Fault, FaultKind, Moto};
 
 #[tokio::test]
 async fn sts_uses_home_region_then_falls_back() -> Result<()> {

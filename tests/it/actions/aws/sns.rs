@@ -5,7 +5,7 @@ use kernel::model::Readiness;
 use serde_json::json;
 
 use crate::actions::aws_clients;
-use crate::fleet::aws::moto::Moto;
+use fleet::aws::moto::Moto;
 
 const WEST: &str = "us-west-2";
 

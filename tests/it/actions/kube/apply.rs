@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use super::super::{ActionUnderTest, CANARY, expect_accepted, expect_done, expect_impossible, expect_refused};
 use super::{admin_action, interrupt_after, jsonpath, kubectl, restricted_action, wait_for_rollout};
 use crate::actions::expect_not_yet;
-use crate::fleet::kube::Kube;
-use crate::fleet::merged;
+use fleet::kube::Kube;
+use fleet::merged;
 
 const APPLY: &str = "kubernetes.apply";
 

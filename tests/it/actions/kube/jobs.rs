@@ -10,7 +10,7 @@ use super::{
     restricted_action, set_pod_status,
 };
 use crate::actions::{expect_in_progress, expect_not_yet};
-use crate::fleet::kube::Kube;
+use fleet::kube::Kube;
 
 const CREATE_JOB: &str = "kubernetes.create_job";
 const DELETE_PODS: &str = "kubernetes.delete_pods";

@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 
 use super::{ActionUnderTest, clients};
-use crate::fleet::kube::{BACKUP_CONTEXT, Kube, RESTRICTED_CONTEXT};
+use fleet::kube::{BACKUP_CONTEXT, Kube, RESTRICTED_CONTEXT};
 
 /// All checks share one server, because it takes seconds of CPU to start. They run sequentially, because they change
 /// the cluster-wide ready delay. Each uses its own namespaces.

@@ -14,8 +14,8 @@ use super::{
 };
 use crate::actions::WAIT_TIMEOUT;
 use crate::actions::{expect_in_progress, expect_not_yet};
-use crate::fleet::eventually;
-use crate::fleet::kube::Kube;
+use fleet::eventually;
+use fleet::kube::Kube;
 
 pub async fn run_checks(kube: &Kube) -> Result<()> {
     writes_secret(kube).await?;

@@ -13,8 +13,8 @@ use crate::actions::{
     ActionUnderTest, clients, expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused,
     expect_unknown, expect_unobservable,
 };
-use crate::fleet::kube::{ADMIN, BACKUP_CONTEXT, Kube, RESTRICTED_CONTEXT};
-use crate::fleet::kube_fake::{FakeApiServer, Fault};
+use fleet::kube::{ADMIN, BACKUP_CONTEXT, Kube, RESTRICTED_CONTEXT};
+use fleet::kube_fake::{FakeApiServer, Fault};
 
 const KIND: &str = "kubernetes.scale";
 const NAMESPACE: &str = "shop";

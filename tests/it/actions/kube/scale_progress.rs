@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use super::super::{ActionUnderTest, WAIT_TIMEOUT, expect_accepted, expect_done, expect_impossible};
 use super::{admin_action, deploy_and_wait, jsonpath, kubectl, kubectl_with, set_pod_status};
 use crate::actions::{expect_in_progress, expect_not_yet};
-use crate::fleet::eventually;
-use crate::fleet::kube::{BACKUP_CONTEXT, Kube, deployment};
+use fleet::eventually;
+use fleet::kube::{BACKUP_CONTEXT, Kube, deployment};
 
 fn scale_action(kube: &Kube, params: Value) -> ActionUnderTest {
     admin_action(kube, "kubernetes.scale", "scale", params).with_timeout(Duration::from_secs(10))

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::super::{expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused};
 use super::{admin_action, expect_failed, expect_outputs, jsonpath, kubectl, kubectl_with, restricted_action};
 use crate::actions::{expect_in_progress, expect_not_yet};
-use crate::fleet::kube::Kube;
+use fleet::kube::Kube;
 
 const RESTORE: &str = "velero.restore";
 

@@ -12,8 +12,8 @@ use super::{
     wait_until_stable,
 };
 use crate::actions::{expect_in_progress, expect_not_yet};
-use crate::fleet::kube::Kube;
-use crate::fleet::merged;
+use fleet::kube::Kube;
+use fleet::merged;
 
 const SET_ENV: &str = "kubernetes.set_env";
 const ROLLOUT_RESTART: &str = "kubernetes.rollout_restart";

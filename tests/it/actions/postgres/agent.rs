@@ -17,10 +17,11 @@ use tempfile::TempDir;
 use crate::actions::{
     ActionUnderTest, WAIT_TIMEOUT, clients, expect_accepted, expect_done, expect_impossible, expect_refused,
 };
-use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
-use crate::fleet::two_way::agent::{Certificates, Machine};
-use crate::fleet::{eventually, scratch_dir};
 use crate::probes::expect_facts;
+use fleet::certificates::Certificates;
+use fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
+use fleet::two_way::agent::Machine;
+use fleet::{eventually, scratch_dir};
 
 mod far_and_busy;
 mod ordinary;
@@ -181,7 +182,7 @@ async fn standby_of_a_third_region_is_only_repointed() -> Result<()> {
     third.start_agent().await?;
     third.server.stop().await?;
     let restart = json!({ "source": fixture.east.server.url(), "peer": "east" });
-    let restart = crate::fleet::merged(fixture.rejoin_params(&third, "third", false), restart);
+    let restart = fleet::merged(fixture.rejoin_params(&third, "third", false), restart);
     complete(&fixture.action_as("dr", "postgres.rejoin", restart), &third).await?;
     assert_eq!(third.server.value("SELECT slot_name FROM pg_stat_wal_receiver").await?, "third", "it keeps its slot");
 
@@ -247,8 +248,7 @@ async fn agent_refuses_old_epochs_other_callers_and_mixed_up_addresses() -> Resu
     assert!(expect_refused(witness.apply().await, false)?.contains("not in `daemons`"));
     let other_region = fixture.action_as("dr", "postgres.rejoin", fixture.rejoin_params(&fixture.east, "west", false));
     assert!(expect_impossible(other_region.observe().await)?.contains("agent of shop in east"));
-    let other_peer =
-        fixture.action_as("dr", "postgres.rejoin", crate::fleet::merged(params, json!({ "peer": "north" })));
+    let other_peer = fixture.action_as("dr", "postgres.rejoin", fleet::merged(params, json!({ "peer": "north" })));
     assert!(expect_refused(other_peer.at_epoch(10).apply().await, false)?.contains("no region"));
     let error = fixture.rejoin(false).at_epoch(10).run().await.expect_err("west is a standby");
     assert!(error.to_string().contains("not a primary"), "{error:#}");
@@ -292,7 +292,7 @@ async fn agent_serves_each_listed_service_and_reports_its_epoch() -> Result<()> 
     let file = fixture.east.path("agent.toml");
     std::fs::write(&file, std::fs::read_to_string(&file)?.replace("[\"shop\"]", "['shop', 'billing']"))?;
     fixture.east.start_agent().await?;
-    let address = |service: &str| crate::fleet::merged(agent(&fixture.east, "east"), json!({ "service": service }));
+    let address = |service: &str| fleet::merged(agent(&fixture.east, "east"), json!({ "service": service }));
     let fence = |service| {
         let params = json!({ "url": fixture.east.server.url(), "agent": address(service) });
         fixture.action_as("dr", "postgres.fence", params).at_epoch(9)
@@ -482,7 +482,7 @@ async fn abandoned_target_with_the_same_history_is_saved_and_copied() -> Result<
     let mut west = machine(Postgres::from_directory(&fixture.west.data_dir()).await?)?;
     west.configure("west", &fixture.certificates, &[("east", fixture.east.server.url())], "")?;
     west.start_agent().await?;
-    let params = crate::fleet::merged(
+    let params = fleet::merged(
         fixture.rejoin_params(&west, "west", false),
         json!({ "source": fixture.east.server.url(), "peer": "east" }),
     );

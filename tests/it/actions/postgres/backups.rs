@@ -14,10 +14,10 @@ use serde_json::{Value, json};
 use super::restore::Fixture;
 use super::sql::{postgres_action, psql};
 use crate::actions::{ActionUnderTest, WAIT_TIMEOUT, clients, expect_accepted, expect_impossible, secret_file};
-use crate::fleet::child::{command, run};
-use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions, bin_dir, chown_to_postgres};
-use crate::fleet::{eventually, merged};
 use crate::operations::shop::{Shop, ShopOptions, stop};
+use fleet::child::{command, run};
+use fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions, bin_dir, chown_to_postgres};
+use fleet::{eventually, merged};
 
 async fn wait_until_ended(shop: &Shop, plan: &str) -> Result<()> {
     let client = shop.client()?;

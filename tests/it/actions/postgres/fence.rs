@@ -11,10 +11,10 @@ use crate::actions::{
     CANARY, WAIT_TIMEOUT, expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused,
     expect_unobservable,
 };
-use crate::fleet::child::{Proc, command};
-use crate::fleet::eventually;
-use crate::fleet::inject::proxy::{Mode, Proxy};
-use crate::fleet::servers::postgres::{PASSWORD, PgOptions, Postgres, StandbyOptions};
+use fleet::child::{Proc, command};
+use fleet::eventually;
+use fleet::inject::proxy::{Mode, Proxy};
+use fleet::servers::postgres::{PASSWORD, PgOptions, Postgres, StandbyOptions};
 
 /// Starts a client that writes and then keeps its transaction open.
 async fn start_open_transaction(server: &Postgres, url: &str) -> Result<Proc> {

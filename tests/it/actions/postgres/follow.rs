@@ -11,8 +11,8 @@ use crate::actions::postgres::sql::{postgres_action, psql};
 use crate::actions::{
     ActionUnderTest, expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused, secret_file,
 };
-use crate::fleet::merged;
-use crate::fleet::servers::postgres::{PASSWORD, PgOptions, Postgres, StandbyOptions, bin_dir, chown_to_postgres};
+use fleet::merged;
+use fleet::servers::postgres::{PASSWORD, PgOptions, Postgres, StandbyOptions, bin_dir, chown_to_postgres};
 
 /// An old primary and the server that was promoted in its place. The old primary's settings are outside its data
 /// directory, as on Debian, so that a rewind does not copy the other server's port.
@@ -97,7 +97,7 @@ impl Fixture {
     }
 
     async fn wait_for_catch_up(&self) -> Result<()> {
-        crate::fleet::eventually(crate::actions::WAIT_TIMEOUT, "the rows to arrive", async || {
+        fleet::eventually(crate::actions::WAIT_TIMEOUT, "the rows to arrive", async || {
             let rows = psql(&self.old.url(), "SELECT string_agg(id::text, ' ' ORDER BY id) FROM orders")?;
             ensure!(rows == "1 2 3", "{rows}");
             Ok(())
@@ -135,7 +135,7 @@ async fn diverged_primary_is_rewound_and_follows() -> Result<()> {
     // A wrong replication setting is detected and repaired without a restart.
     psql(&fixture.old.url(), "ALTER SYSTEM SET primary_slot_name = 'standby'")?;
     psql(&fixture.old.url(), "SELECT pg_reload_conf()")?;
-    crate::fleet::eventually(crate::actions::WAIT_TIMEOUT, "it to be seen", async || {
+    fleet::eventually(crate::actions::WAIT_TIMEOUT, "it to be seen", async || {
         expect_not_done(step.observe().await).map(drop)
     })
     .await?;
@@ -199,7 +199,7 @@ async fn follows_right_after_promotion_and_keeps_own_settings() -> Result<()> {
     let fixture = Fixture { settings: old.data_dir(), old, new };
     step.run().await?;
     psql(&fixture.new.url(), "INSERT INTO orders VALUES (0)")?;
-    crate::fleet::eventually(crate::actions::WAIT_TIMEOUT, "the row to arrive", async || {
+    fleet::eventually(crate::actions::WAIT_TIMEOUT, "the row to arrive", async || {
         let rows = psql(&fixture.old.url(), "SELECT count(*) FROM orders WHERE id = 0")?;
         ensure!(rows == "1", "{rows}");
         Ok(())

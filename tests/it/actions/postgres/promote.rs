@@ -11,10 +11,10 @@ use crate::actions::{
     ActionUnderTest, CANARY, WAIT_TIMEOUT, clients, expect_accepted, expect_done, expect_impossible, expect_not_done,
     expect_refused, expect_unknown, expect_unobservable, secret_file,
 };
-use crate::fleet::eventually;
-use crate::fleet::inject::proxy::{Mode, Proxy};
-use crate::fleet::merged;
-use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
+use fleet::eventually;
+use fleet::inject::proxy::{Mode, Proxy};
+use fleet::merged;
+use fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
 
 const KIND: &str = "postgres.promote";
 
@@ -83,7 +83,7 @@ async fn unreachable_server_is_unknown() -> Result<()> {
         expect_refused(action.apply().await, true)?;
     }
     assert_eq!(action.permits.request_count(), 0);
-    let wrong_password_url = standby.url().replace(crate::fleet::servers::postgres::PASSWORD, CANARY);
+    let wrong_password_url = standby.url().replace(fleet::servers::postgres::PASSWORD, CANARY);
     let (_file, action) = promote_action(&wrong_password_url, json!({}))?;
     let reason = expect_impossible(action.observe().await)?;
     ensure!(reason.contains("password authentication failed"), "{reason}");
@@ -152,7 +152,7 @@ async fn query_blocking_replay_is_terminated() -> Result<()> {
     eventually(WAIT_TIMEOUT, "the table", async || standby.sql("SELECT * FROM gone").await.map(drop)).await?;
     let url = standby.url();
     let report = "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT * FROM gone; SELECT pg_sleep(300)";
-    let report = tokio::spawn(async move { crate::fleet::servers::postgres::query(&url, report).await.map(drop) });
+    let report = tokio::spawn(async move { fleet::servers::postgres::query(&url, report).await.map(drop) });
     eventually(WAIT_TIMEOUT, "the report to run", async || {
         let sql = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
         ensure!(standby.value(sql).await? == "1");

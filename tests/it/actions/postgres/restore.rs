@@ -15,10 +15,10 @@ use crate::actions::{
     CANARY, WAIT_TIMEOUT, expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused,
     expect_unknown, expect_unobservable,
 };
-use crate::fleet::child::{Proc, command};
-use crate::fleet::eventually;
-use crate::fleet::merged;
-use crate::fleet::servers::postgres::{PASSWORD, PgOptions, Postgres, StandbyOptions, bin_dir, query};
+use fleet::child::{Proc, command};
+use fleet::eventually;
+use fleet::merged;
+use fleet::servers::postgres::{PASSWORD, PgOptions, Postgres, StandbyOptions, bin_dir, query};
 
 const STEP_KEY: &str = "RUN-20261101-001/step";
 

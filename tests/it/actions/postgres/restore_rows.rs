@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 use super::restore::Fixture;
 use super::sql::psql;
 use crate::actions::{expect_done, expect_refused};
-use crate::fleet::child::command;
-use crate::fleet::merged;
-use crate::fleet::servers::postgres::bin_dir;
+use fleet::child::command;
+use fleet::merged;
+use fleet::servers::postgres::bin_dir;
 
 const SCHEMA: &str = r#"
     CREATE SCHEMA eu;

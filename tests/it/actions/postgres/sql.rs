@@ -12,11 +12,11 @@ use crate::actions::{
     ActionUnderTest, CANARY, WAIT_TIMEOUT, clients, expect_accepted, expect_done, expect_impossible, expect_not_done,
     expect_refused, expect_unknown, expect_unobservable, secret_file,
 };
-use crate::fleet::child::command;
-use crate::fleet::eventually;
-use crate::fleet::inject::proxy::{Mode, Proxy};
-use crate::fleet::merged;
-use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
+use fleet::child::command;
+use fleet::eventually;
+use fleet::inject::proxy::{Mode, Proxy};
+use fleet::merged;
+use fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
 use kernel::model::{Applied, EffectKind, Observed, Outputs, Repeat, Verified};
 
 /// Runs `sql` with `psql`, an independent client, and returns its output.
@@ -226,7 +226,7 @@ async fn lost_response_is_unknown_and_resolved_by_observation() -> Result<()> {
     proxy.set(Mode::Refuse).await?;
     expect_unobservable(step.observe().await)?;
     expect_refused(step.apply().await, true)?;
-    let wrong_password_url = server.url().replace(crate::fleet::servers::postgres::PASSWORD, CANARY);
+    let wrong_password_url = server.url().replace(fleet::servers::postgres::PASSWORD, CANARY);
     let (_file, step) = postgres_action(
         "sql",
         &wrong_password_url,

@@ -13,11 +13,11 @@ use crate::actions::{
     ActionUnderTest, CANARY, WAIT_TIMEOUT, clients, expect_accepted, expect_done, expect_impossible, expect_not_done,
     expect_refused, expect_unknown, expect_unobservable, secret_file,
 };
-use crate::fleet::child::command;
-use crate::fleet::eventually;
-use crate::fleet::inject::proxy::{Mode, Proxy};
-use crate::fleet::merged;
-use crate::fleet::servers::redis::{Redis, RedisOptions};
+use fleet::child::command;
+use fleet::eventually;
+use fleet::inject::proxy::{Mode, Proxy};
+use fleet::merged;
+use fleet::servers::redis::{Redis, RedisOptions};
 use kernel::model::EffectKind;
 
 /// Runs a command with `redis-cli`, an independent client, and returns its output.

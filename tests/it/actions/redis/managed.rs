@@ -12,11 +12,11 @@ use providers::sdk::prober::{ProbeClients, ProbeContext, run_attempt};
 use serde_json::json;
 
 use crate::actions::{ActionUnderTest, clients, expect_impossible};
-use crate::fleet::child::{Proc, command};
-use crate::fleet::servers::redis::call;
-use crate::fleet::two_way::database::{Database, Location};
-use crate::fleet::two_way::sentinel::{MASTER, Node, Product, SentinelGroup};
-use crate::fleet::{START_TIMEOUT, eventually, port, scratch_dir};
+use fleet::child::{Proc, command};
+use fleet::servers::redis::call;
+use fleet::two_way::database::{Database, Location};
+use fleet::two_way::sentinel::{MASTER, Node, Product, SentinelGroup};
+use fleet::{START_TIMEOUT, eventually, port, scratch_dir};
 
 /// Checks that each action that changes a role is refused, and not ready, for a reason that contains `words`.
 async fn assert_refused(url: &str, master: &str, words: &str) -> Result<()> {

@@ -11,9 +11,9 @@ use crate::actions::{
     ActionUnderTest, CANARY, WAIT_TIMEOUT, clients, expect_accepted, expect_done, expect_impossible, expect_not_done,
     expect_refused, expect_unobservable, secret_file,
 };
-use crate::fleet::eventually;
-use crate::fleet::inject::proxy::{Mode, Proxy};
-use crate::fleet::servers::redis::{Redis, RedisOptions};
+use fleet::eventually;
+use fleet::inject::proxy::{Mode, Proxy};
+use fleet::servers::redis::{Redis, RedisOptions};
 
 const KIND: &str = "redis.promote";
 
@@ -89,7 +89,7 @@ async fn verification_requires_write_permission() -> Result<()> {
 #[tokio::test]
 async fn replica_that_never_synced_is_not_promoted() -> Result<()> {
     let replica = Redis::primary(RedisOptions::default()).await?;
-    let unused_port = crate::fleet::port()?.to_string();
+    let unused_port = fleet::port()?.to_string();
     let _: String = replica.call(&["REPLICAOF", "127.0.0.1", &unused_port]).await?;
     let (_file, action) = promote_action(&replica.url())?;
     let reason = expect_impossible(action.observe().await)?;

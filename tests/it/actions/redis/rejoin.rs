@@ -8,9 +8,9 @@ use kernel::model::Outputs;
 use serde_json::{Value, json};
 
 use crate::actions::{ActionUnderTest, CANARY, clients, expect_done, expect_not_yet, expect_refused};
-use crate::fleet::scratch_dir;
-use crate::fleet::servers::redis::{Redis, RedisOptions};
 use crate::probes::{build_probe, expect_facts};
+use fleet::scratch_dir;
+use fleet::servers::redis::{Redis, RedisOptions};
 
 fn action(kind: &str, params: Value) -> ActionUnderTest {
     ActionUnderTest::new(kind, params, &Arc::new(clients()))

@@ -9,11 +9,11 @@ use serde_json::{Value, json};
 use crate::actions::{
     ActionUnderTest, CANARY, WAIT_TIMEOUT, clients, expect_accepted, expect_done, expect_in_progress, expect_not_yet,
 };
-use crate::fleet::eventually;
-use crate::fleet::servers::redis::{Redis, RedisOptions};
-use crate::fleet::two_way::database::Location;
-use crate::fleet::two_way::sentinel::{MASTER, Product, SentinelGroup};
 use crate::probes::{build_probe, expect_facts};
+use fleet::eventually;
+use fleet::servers::redis::{Redis, RedisOptions};
+use fleet::two_way::database::Location;
+use fleet::two_way::sentinel::{MASTER, Product, SentinelGroup};
 
 fn action(kind: &str, params: Value) -> ActionUnderTest {
     ActionUnderTest::new(kind, params, &Arc::new(clients()))

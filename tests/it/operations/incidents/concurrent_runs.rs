@@ -6,10 +6,10 @@ use anyhow::{Result, ensure};
 use kernel::model::{JournalEntry, RunResult};
 use kernel::report::view::{StatusView, StepStateView};
 
-use crate::fleet::eventually;
-use crate::fleet::servers::http_app::MockResponse;
-use crate::fleet::services::services_config;
 use crate::operations::shop::{SOON, Shop, ShopOptions, assert_contains};
+use fleet::eventually;
+use fleet::servers::http_app::MockResponse;
+use fleet::services::services_config;
 
 const SERVICES: usize = 20;
 
@@ -25,7 +25,7 @@ async fn completed_services(shop: &Shop) -> Result<BTreeSet<String>> {
 }
 
 async fn wait_for_all_services(shop: &Shop) -> Result<()> {
-    crate::fleet::eventually(crate::operations::shop::SOON, "all services to be failed over", async || {
+    fleet::eventually(crate::operations::shop::SOON, "all services to be failed over", async || {
         let completed = completed_services(shop).await?;
         ensure!(completed.len() == SERVICES, "{completed:?}");
         Ok(())

@@ -4,9 +4,9 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use crate::actions::postgres::sql::psql;
-use crate::fleet::eventually;
-use crate::fleet::servers::postgres::{PgOptions, Postgres};
 use crate::operations::shop::{SOON, Shop, ShopOptions, assert_contains};
+use fleet::eventually;
+use fleet::servers::postgres::{PgOptions, Postgres};
 
 const EXTRA_CONFIG: &str = r#"
 [severities.P0]

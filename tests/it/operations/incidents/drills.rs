@@ -7,10 +7,10 @@ use kernel::report::matrix::{Compliance, EvidenceView};
 use kernel::report::view::RunView;
 use rustix::process::Signal;
 
-use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
-use crate::fleet::servers::redis::{Redis, RedisOptions};
-use crate::fleet::{eventually, port};
 use crate::operations::shop::{SOON, Shop, ShopOptions, assert_contains, stop};
+use fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
+use fleet::servers::redis::{Redis, RedisOptions};
+use fleet::{eventually, port};
 
 /// The production servers and their substitutes.
 struct DrillFixture {

@@ -4,8 +4,8 @@ use anyhow::Result;
 use kernel::model::RunResult;
 use kernel::report::view::StepStateView;
 
-use crate::fleet::eventually;
 use crate::operations::shop::{SOON, Shop, ShopOptions, assert_contains};
+use fleet::eventually;
 
 const PLANS: &str = r#"
 [plans.announce]

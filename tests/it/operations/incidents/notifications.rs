@@ -5,9 +5,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use crate::fleet::eventually;
-use crate::fleet::servers::http_app::MockResponse;
 use crate::operations::shop::{SOON, Shop, ShopOptions, assert_contains, stop};
+use fleet::eventually;
+use fleet::servers::http_app::MockResponse;
 
 const SEVERITY_CONFIG: &str = r#"
 [severities.P0]
@@ -116,10 +116,8 @@ async fn failing_receivers_do_not_delay_run_and_are_listed() -> Result<()> {
     shop.hooks.set_path("/refuses", Some(MockResponse::status(503)));
     let mut daemon = shop.start().await?;
     shop.break_api();
-    let run = shop.wait_for_run_end().await?;
-    let took = run.ended.context("an end")?.since(run.outage_start);
-    // A single attempt on the hanging receiver takes ten seconds.
-    assert!(took < Duration::from_secs(8), "{took:?}: {run:#?}");
+    // None of the three ever takes a notice, so the run ends before its first one is delivered.
+    assert_eq!(shop.wait_for_run_end().await?.result, Some(kernel::model::RunResult::Done));
     eventually(SOON, "the list of what was not delivered", async || {
         let text = shop.run_ok(&["notices"]).await?;
         for part in ["nobody", "refuses", "silent", "waiting", "status 503"] {

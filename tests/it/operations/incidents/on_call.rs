@@ -149,7 +149,7 @@ async fn explain_counts_down() -> Result<()> {
     let extra_config = "[scenarios.slow]\nseverity = \"P1\"\nwhen = \"backup is down\"\nconfirm_for = \"40s\"\nrto = \"2m\"\nplan = \"failover\"\n";
     let shop = Shop::open(ShopOptions { extra_config, ..ShopOptions::default() }).await?;
     let _daemon = shop.start().await?;
-    shop.backup.set(Some(crate::fleet::servers::http_app::MockResponse::status(503)));
+    shop.backup.set(Some(fleet::servers::http_app::MockResponse::status(503)));
     shop.wait_for_incident("the incident", |incident| incident.decision.is_some()).await?;
     assert_contains(&shop.run_ok(&["explain", "slow"]).await?, &["✗ confirming", "passes ", "→ It will act in 3"]);
     let guards = shop.run_json(&["explain", "slow"]).await?[0]["guards"].clone();

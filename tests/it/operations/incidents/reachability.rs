@@ -3,9 +3,9 @@
 use anyhow::{Result, ensure};
 use serde_json::Value;
 
-use crate::fleet::servers::http_app::{LocalApp, MockResponse};
-use crate::fleet::{port, wait_until};
 use crate::operations::shop::{SOON, Shop, ShopOptions, assert_contains, stop};
+use fleet::servers::http_app::{LocalApp, MockResponse};
+use fleet::{port, wait_until};
 
 #[tokio::test]
 async fn test_page_reaches_operators_only_and_is_resolved() -> Result<()> {

@@ -3,8 +3,8 @@
 use anyhow::{Context, Result, ensure};
 use kernel::model::RunResult;
 
-use crate::fleet::eventually;
 use crate::operations::shop::{SOON, Shop, ShopOptions, assert_contains};
+use fleet::eventually;
 
 /// Returns the configuration of services in addition to the shop's own.
 fn region_config(api: &str, names: &[&str]) -> String {
@@ -114,7 +114,7 @@ async fn region_outage_is_one_page_and_one_approval() -> Result<()> {
 /// Three services fail. The approver submits one form and excludes one service.
 #[tokio::test]
 async fn one_link_approves_the_region() -> Result<()> {
-    let listen = crate::fleet::port()?;
+    let listen = fleet::port()?;
     let shop = Shop::open(ShopOptions::default()).await?;
     let key = shop.dir().join("link.key");
     std::fs::write(&key, "canary-5c1b0f8e7d6a49382716ffeeddccbbaa")?;
@@ -142,12 +142,12 @@ async fn one_link_approves_the_region() -> Result<()> {
         links.last().context("none yet")
     })
     .await?;
-    let page = crate::fleet::http_client().get(&link).send().await?.text().await?;
+    let page = fleet::http_client().get(&link).send().await?.text().await?;
     ensure!(page.matches("name=\"except\"").count() == 3, "{page}");
     let about = page.split("name=\"about\" value=\"").nth(1).and_then(|rest| rest.split('"').next());
     let about = about.context("the request")?.replace("&#x2f;", "/");
     let form = format!("answer=approve&about={about}&except=web");
-    let request = crate::fleet::http_client().post(&link).header("content-type", "application/x-www-form-urlencoded");
+    let request = fleet::http_client().post(&link).header("content-type", "application/x-www-form-urlencoded");
     let response = request.body(form).send().await?.text().await?;
     ensure!(response.contains("approved 2 services"), "{response}");
     let waiting = shop.client()?.open_incidents().await?.iter().filter(|incident| incident.approval.is_some()).count();

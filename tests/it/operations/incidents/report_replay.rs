@@ -5,8 +5,8 @@ use failoverd::store::{inputs_path, read_segments};
 use kernel::report::incident::Report;
 use serde_json::Value;
 
-use crate::fleet::eventually;
 use crate::operations::shop::{SOON, Shop, ShopOptions, assert_contains, stop};
+use fleet::eventually;
 
 /// Runs an approved failover, then lets the primary return.
 async fn failover(shop: &Shop) -> Result<String> {

@@ -4,9 +4,9 @@ use anyhow::Result;
 use kernel::model::RunResult;
 use kernel::report::view::StepStateView;
 
-use crate::fleet::kube::{BACKUP_CONTEXT, Kube};
-use crate::fleet::servers::http_app::MockResponse;
 use crate::operations::shop::{SOON, Shop, ShopOptions, assert_contains, step_state};
+use fleet::kube::{BACKUP_CONTEXT, Kube};
+use fleet::servers::http_app::MockResponse;
 
 /// Scales and requests approval before its point of no return. The later steps cannot be undone.
 const SCALE_AND_ASK: &str = r#"
@@ -93,8 +93,7 @@ http.request = { url = "HOOKS/switch", idempotent = true }
         let args = format!("{binary} {args} --socket {} --config {}", socket.display(), shop.config().display());
         // `script` gives the child a terminal.
         let line = format!("echo {answer} | script -qec '{args}' /dev/null");
-        let mut process =
-            crate::fleet::process::Failoverd::new("sh").args(["-c", &line]).env("TERM", "xterm").start()?;
+        let mut process = fleet::process::Failoverd::new("sh").args(["-c", &line]).env("TERM", "xterm").start()?;
         let status = process.wait_exit(SOON).await?;
         assert_contains(&process.stdout(), &["Restore outage?", "Approve it? [y/N]"]);
         assert_eq!(status.success(), approved, "{}", process.stdout());

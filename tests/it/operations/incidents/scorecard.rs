@@ -5,8 +5,8 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use kernel::model::Decision;
 
-use crate::fleet::eventually;
 use crate::operations::shop::{SOON, Shop, ShopOptions, assert_contains, stop};
+use fleet::eventually;
 
 const EXTRA_CONFIG: &str = r#"
 [services.shop]

@@ -3,8 +3,8 @@
 use anyhow::{Context, Result};
 use kernel::report::view::StepStateView;
 
-use crate::fleet::eventually;
 use crate::operations::shop::{SOON, Shop, ShopOptions, assert_contains};
+use fleet::eventually;
 
 #[tokio::test]
 async fn watch_started_before_outage_shows_the_run() -> Result<()> {
@@ -66,7 +66,7 @@ async fn terminal_shows_run_with_countdown() -> Result<()> {
         shop.socket().display(),
         shop.config().display()
     );
-    let mut watch = crate::fleet::process::Failoverd::new("script")
+    let mut watch = fleet::process::Failoverd::new("script")
         .args(["-qefc", &line, "/dev/null"])
         .env("TERM", "xterm")
         .env("COLUMNS", "120")

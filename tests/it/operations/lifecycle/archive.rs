@@ -3,9 +3,9 @@
 use anyhow::{Context, Result, ensure};
 use kernel::model::RunResult;
 
-use crate::fleet::aws::moto::Moto;
-use crate::fleet::eventually;
 use crate::operations::shop::{SOON, Shop, ShopOptions, assert_contains, stop};
+use fleet::aws::moto::Moto;
+use fleet::eventually;
 
 const ARCHIVED_LOG_LINE: &str = "old records of the journal were archived";
 

@@ -4,8 +4,8 @@ use anyhow::Result;
 use kernel::model::RunResult;
 use kernel::report::view::StepStateView;
 
-use crate::fleet::inject::small_disk::SmallDisk;
 use crate::operations::shop::{SOON, Shop, ShopOptions, assert_contains};
+use fleet::inject::small_disk::SmallDisk;
 
 /// S2, S11: on a disk that is too small for a reserve, an action that cannot be journaled is not executed.
 /// Operators are paged without the outbox, which is on the

@@ -2,8 +2,8 @@
 
 use anyhow::Result;
 
-use crate::fleet::process::Failoverd;
 use crate::operations::shop::{BINARY, SOON, Shop, ShopOptions, assert_contains};
+use fleet::process::Failoverd;
 
 #[tokio::test]
 async fn typo_is_located_with_suggestion() -> Result<()> {

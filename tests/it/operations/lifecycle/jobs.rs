@@ -8,9 +8,9 @@ use kernel::model::RunResult;
 use kernel::report::view::{RunView, StepStateView};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::fleet::eventually;
-use crate::fleet::process::RunningProcess;
 use crate::operations::shop::{BINARY, SOON, Shop, ShopOptions, assert_contains, stop};
+use fleet::eventually;
+use fleet::process::RunningProcess;
 
 const SECRET: &str = "pw-of-the-job-7Qx2";
 

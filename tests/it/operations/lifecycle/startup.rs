@@ -5,8 +5,8 @@ use std::os::unix::net::UnixListener;
 use anyhow::Result;
 use kernel::model::RunResult;
 
-use crate::fleet::process::Failoverd;
 use crate::operations::shop::{BINARY, SOON, Shop, ShopOptions, assert_contains, stop};
+use fleet::process::Failoverd;
 
 /// Returns the message of the last error in the log.
 fn last_error(stderr: &str) -> String {

@@ -5,9 +5,9 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use rustix::process::Signal;
 
-use crate::fleet::eventually;
-use crate::fleet::process::NotifySocket;
 use crate::operations::shop::{SOON, Shop, ShopOptions, stop};
+use fleet::eventually;
+use fleet::process::NotifySocket;
 
 fn count(socket: &mut NotifySocket, line: &str) -> usize {
     socket.received().iter().filter(|message| *message == line).count()

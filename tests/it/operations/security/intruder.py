@@ -49,7 +49,7 @@ dripping = threading.Semaphore(0)
 
 
 def drip(head):
-    """One byte a second until the other side has had enough; how long that took, and what it said."""
+    """One byte a second until the other side has had enough; whether it had, and what it said."""
     begun = time.monotonic()
     one = connect()
     one.sendall(head)
@@ -62,8 +62,9 @@ def drip(head):
             one.send(b"x")
         except (ConnectionError, BrokenPipeError):
             break
-    said = status(answer(one))
-    return {"seconds": time.monotonic() - begun, "status": said}
+    else:
+        return {"was_cut_off": False}
+    return {"was_cut_off": True, "status": status(answer(one))}
 
 
 def crowd(count):

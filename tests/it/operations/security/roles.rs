@@ -6,9 +6,9 @@ use kernel::event::permissions::RULES;
 use kernel::model::access::Role;
 use serde_json::{Value, json};
 
-use crate::fleet::eventually;
-use crate::fleet::process::{Failoverd, NOBODY, ProcessOutput};
 use crate::operations::shop::{BINARY, SOON, Shop, ShopOptions, assert_contains};
+use fleet::eventually;
+use fleet::process::{Failoverd, NOBODY, ProcessOutput};
 
 /// Runs a subcommand as the unprivileged user.
 async fn run_as_other_user(shop: &Shop, args: &[&str]) -> Result<ProcessOutput> {

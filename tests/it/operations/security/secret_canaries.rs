@@ -9,9 +9,9 @@ use anyhow::{Context, Result, ensure};
 use base64::Engine as _;
 use reqwest::Method;
 
-use crate::fleet::servers::http_app::MockResponse;
-use crate::fleet::{canary, eventually, port};
 use crate::operations::shop::{SOON, Shop, ShopOptions, assert_contains, stop};
+use fleet::servers::http_app::MockResponse;
+use fleet::{canary, eventually, port};
 
 /// Returns a canary unique to `source`, so that a leak reveals its origin.
 fn secret(source: &str) -> String {

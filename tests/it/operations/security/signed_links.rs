@@ -3,15 +3,15 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use crate::fleet::{eventually, http_client, port};
 use crate::operations::shop::{SOON, Shop, ShopOptions, stop};
+use fleet::{eventually, http_client, port};
 
 /// A key that must never appear in any output.
 const KEY: &str = "canary-5c1b0f8e7d6a49382716ffeeddccbbaa";
 
 async fn setup() -> Result<Shop> {
     let listen = port()?;
-    let dir = crate::fleet::scratch_dir("links")?;
+    let dir = fleet::scratch_dir("links")?;
     let key = dir.path().join("link.key");
     std::fs::write(&key, KEY)?;
     let key = key.display().to_string();

@@ -10,11 +10,11 @@ use providers::sdk::prober::marks::{Marker, MarkingProbe};
 use providers::sdk::traits::AnyProbe;
 use serde_json::{Value, json};
 
-use crate::fleet::eventually;
-use crate::fleet::servers::mysql::{Mysql, PASSWORD, Product};
-use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
-use crate::fleet::servers::redis::{Redis, RedisOptions};
 use crate::probes::{LONG_TIMEOUT, build_probe, expect_facts, parse_kind};
+use fleet::eventually;
+use fleet::servers::mysql::{Mysql, PASSWORD, Product};
+use fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
+use fleet::servers::redis::{Redis, RedisOptions};
 
 async fn marking(params: &Value, marker: &Arc<Marker>) -> Arc<MarkingProbe> {
     let probe = parse_kind(params.clone()).with_marks(&build_probe(params.clone())).expect("it can hold marks");

@@ -7,14 +7,14 @@ use serde_json::json;
 
 use crate::actions::CANARY;
 use crate::actions::cloudflare::MockCloudflare;
-use crate::fleet::aws::moto::Moto;
-use crate::fleet::kube::{Kube, deployment};
-use crate::fleet::port;
-use crate::fleet::servers::http_app::{LocalApp, MockResponse};
-use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
-use crate::fleet::servers::redis::{Redis, RedisOptions};
 use crate::runbooks::example_env::{ExampleEnv, TcpSink};
 use crate::runbooks::external::psql;
+use fleet::aws::moto::Moto;
+use fleet::kube::{Kube, deployment};
+use fleet::port;
+use fleet::servers::http_app::{LocalApp, MockResponse};
+use fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
+use fleet::servers::redis::{Redis, RedisOptions};
 
 pub const EAST: &str = "us-east-1";
 pub const WEST: &str = "us-west-2";
@@ -203,7 +203,7 @@ impl Payapp {
     }
 
     /// Writes the configuration, dry-runs `plans`, and starts the daemon.
-    pub async fn start_daemon(&mut self, plans: &[&str]) -> Result<crate::fleet::process::RunningProcess> {
+    pub async fn start_daemon(&mut self, plans: &[&str]) -> Result<fleet::process::RunningProcess> {
         self.example.write_config().await?;
         for plan in plans {
             self.example.dry_run(plan, &[]).await.with_context(|| (*plan).to_owned())?;

@@ -184,7 +184,7 @@ fn seeds_lose_no_write_and_hide_no_outage() {
 }
 
 #[test]
-#[cfg(feature = "sabotage")]
+#[ignore = "a test of the tester: make sim"]
 fn each_broken_guard_is_found() {
     use failoverd_kernel::model::sabotage::{Sabotage, break_only};
 

@@ -306,7 +306,7 @@ fn no_history_makes_the_decision_do_harm() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "sabotage"), ignore = "`make sim` runs it: one of the rules matters only after three faults")]
+#[ignore = "a test of the tester: make sim"]
 fn search_fails_without_a_rule() {
     for (rule, property) in [
         (Omitted::Rule2, HARM),

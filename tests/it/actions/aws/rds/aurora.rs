@@ -12,12 +12,12 @@ use crate::actions::{
     ActionUnderTest, aws_clients, expect_accepted, expect_done, expect_impossible, expect_in_progress, expect_not_done,
     expect_refused, expect_unknown, expect_unobservable,
 };
-use crate::fleet::aws::moto::{Fault, FaultKind, HOLD, Moto};
-use crate::fleet::{eventually, merged};
 use crate::manual::{ADDRESSES, RECORD, open_aws_page, switch_back, wait_for_plan};
 use crate::operations::shop::SOON;
 use crate::probes::aws_lag::aws_probe;
 use crate::probes::expect_facts;
+use fleet::aws::moto::{Fault, FaultKind, HOLD, Moto};
+use fleet::{eventually, merged};
 
 const EAST: &str = "us-east-1";
 const WEST: &str = "us-west-2";

@@ -10,7 +10,7 @@ use crate::actions::{
     ActionUnderTest, aws_clients, expect_accepted, expect_done, expect_impossible, expect_in_progress, expect_not_done,
     expect_refused, expect_unknown,
 };
-use crate::fleet::aws::moto::{Fault, FaultKind, HOLD, Moto};
+use fleet::aws::moto::{Fault, FaultKind, HOLD, Moto};
 
 const EAST: &str = "us-east-1";
 const MODIFY: &str = "ModifyDBInstance";

@@ -11,8 +11,8 @@ use crate::actions::{
     ActionUnderTest, aws_clients, expect_accepted, expect_done, expect_impossible, expect_in_progress, expect_not_done,
     expect_refused, expect_unknown, expect_unobservable,
 };
-use crate::fleet::aws::api::db_arn;
-use crate::fleet::aws::moto::{Fault, FaultKind, HOLD, Moto};
+use fleet::aws::api::db_arn;
+use fleet::aws::moto::{Fault, FaultKind, HOLD, Moto};
 
 const EAST: &str = "us-east-1";
 const WEST: &str = "us-west-2";

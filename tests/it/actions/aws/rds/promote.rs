@@ -11,9 +11,9 @@ use crate::actions::{
     ActionUnderTest, aws_clients, expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused,
     expect_unknown, expect_unobservable,
 };
-use crate::fleet::aws::api::db_arn;
-use crate::fleet::aws::moto::{Fault, FaultKind, HOLD, Moto};
-use crate::fleet::inject::proxy::{Mode, Proxy};
+use fleet::aws::api::db_arn;
+use fleet::aws::moto::{Fault, FaultKind, HOLD, Moto};
+use fleet::inject::proxy::{Mode, Proxy};
 
 const KIND: &str = "rds.promote_read_replica";
 const WEST: &str = "us-west-2";

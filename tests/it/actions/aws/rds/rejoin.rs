@@ -10,9 +10,9 @@ use super::fence::xml_value;
 use crate::actions::{
     ActionUnderTest, aws_clients, expect_done, expect_impossible, expect_not_yet, expect_refused, expect_unknown,
 };
-use crate::fleet::aws::api::db_arn;
-use crate::fleet::aws::moto::{Fault, FaultKind, HOLD, Moto};
-use crate::fleet::merged;
+use fleet::aws::api::db_arn;
+use fleet::aws::moto::{Fault, FaultKind, HOLD, Moto};
+use fleet::merged;
 
 pub(super) const EAST: &str = "us-east-1";
 pub(super) const WEST: &str = "us-west-2";

@@ -12,8 +12,8 @@ use crate::actions::{
     ActionUnderTest, aws_clients, expect_accepted, expect_done, expect_impossible, expect_in_progress, expect_not_done,
     expect_refused, expect_unknown, expect_unobservable,
 };
-use crate::fleet::aws::moto::{Fault, FaultKind, HOLD, Moto};
-use crate::fleet::merged;
+use fleet::aws::moto::{Fault, FaultKind, HOLD, Moto};
+use fleet::merged;
 
 const EAST: &str = "us-east-1";
 const RESTORE_SNAPSHOT: &str = "RestoreDBInstanceFromDBSnapshot";

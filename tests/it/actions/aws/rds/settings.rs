@@ -8,8 +8,8 @@ use serde_json::json;
 
 use super::rejoin::{EAST, WEST, action, after_failover, create_proxy, fence, modify, rejoin};
 use crate::actions::{ActionUnderTest, aws_clients};
-use crate::fleet::aws::moto::{Fault, FaultKind, Moto};
 use crate::operations::shop::{Shop, ShopOptions};
+use fleet::aws::moto::{Fault, FaultKind, Moto};
 
 const ROLE: &str = "arn:aws:iam::123456789012:role/rds";
 

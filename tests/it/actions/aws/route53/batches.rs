@@ -12,10 +12,10 @@ use providers::sdk::config::Limits;
 use serde_json::json;
 
 use crate::actions::{ActionUnderTest, WAIT_TIMEOUT, expect_accepted, expect_refused};
-use crate::fleet::aws::api::record_xml;
-use crate::fleet::aws::moto::{Fault, FaultKind, HOLD, Moto};
-use crate::fleet::process::Failoverd;
-use crate::fleet::{eventually, scratch_dir};
+use fleet::aws::api::record_xml;
+use fleet::aws::moto::{Fault, FaultKind, HOLD, Moto};
+use fleet::process::Failoverd;
+use fleet::{eventually, scratch_dir};
 
 const CHANGE_RECORDS: &str = "ChangeResourceRecordSets";
 

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::actions::aws::rds::fence::xml_value;
 use crate::actions::{ActionUnderTest, aws_clients, expect_done, expect_impossible, expect_not_done};
-use crate::fleet::aws::moto::{Fault, FaultKind, Moto};
+use fleet::aws::moto::{Fault, FaultKind, Moto};
 
 const RECORD: &str = "api.shop.example";
 

@@ -6,8 +6,8 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
 use crate::actions::{ActionUnderTest, aws_clients, expect_accepted, expect_done, expect_impossible, expect_refused};
-use crate::fleet::aws::api::record_xml;
-use crate::fleet::aws::moto::{Fault, FaultKind, Moto};
+use fleet::aws::api::record_xml;
+use fleet::aws::moto::{Fault, FaultKind, Moto};
 
 const RECORD_NAME: &str = "api.shop.example";
 

@@ -13,8 +13,8 @@ use crate::actions::{
     ActionUnderTest, aws_clients, expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused,
     expect_unknown, expect_unobservable,
 };
-use crate::fleet::aws::api::record_xml;
-use crate::fleet::aws::moto::{Fault, FaultKind, HOLD, Moto};
+use fleet::aws::api::record_xml;
+use fleet::aws::moto::{Fault, FaultKind, HOLD, Moto};
 
 const KIND: &str = "route53.upsert_alias";
 const RECORD_NAME: &str = "api.shop.example";

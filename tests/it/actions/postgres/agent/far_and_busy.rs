@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::actions::pause::FarDaemon;
-use crate::fleet::inject::line::Line;
-use crate::fleet::inject::proxy::Proxy;
+use fleet::inject::line::Line;
+use fleet::inject::proxy::Proxy;
 
 async fn expect_setting(server: &Postgres, name: &str, expected: &str) -> Result<()> {
     eventually(WAIT_TIMEOUT, name, async || {

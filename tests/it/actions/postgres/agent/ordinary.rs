@@ -5,7 +5,7 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::PathBuf;
 
 use super::*;
-use crate::fleet::servers::postgres::{bin_dir, chown_to_postgres};
+use fleet::servers::postgres::{bin_dir, chown_to_postgres};
 
 /// An archive that refuses a file which it has, as PostgreSQL's manual advises.
 struct Archive(TempDir);

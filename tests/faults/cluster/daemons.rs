@@ -1,61 +1,52 @@
-//! A cluster of three daemons with shared state: a three-node etcd cluster, a `World` to fail over, and a fault proxy
-//! on every connection from a daemon to etcd or to another daemon.
+//! Three daemons that protect a declared service together: a three-node etcd cluster, the service's two regions, and a
+//! fault proxy on every connection from a daemon to etcd or to another daemon.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use failoverd::api::client::Client;
 use failoverd::store::read_journal;
-use kernel::model::{Health, JournalRecord};
-use kernel::report::view::{MembershipView, StatusView};
+use fleet::certificates::Certificates;
+use fleet::daemon::{Daemon, WAIT_TIMEOUT, describe_run};
+use fleet::inject::netns::NamespacedNetwork;
+use fleet::inject::proxy::{Endpoint, Mode, Proxy};
+use fleet::process::Failoverd;
+use fleet::servers::etcd::Etcd;
+use fleet::two_way::Regions;
+use fleet::two_way::database::Fault;
+use fleet::two_way::regions::POLICY;
+use fleet::{eventually, port};
+use kernel::model::{JournalRecord, RunResult};
+use kernel::report::view::{MembershipView, RunView, StatusView};
 
-use super::inject::netns::NamespacedNetwork;
-use super::inject::proxy::{Endpoint, Mode, Proxy};
-use super::process::{Failoverd, ProcessOutput, RunningProcess};
-use super::servers::etcd::Etcd;
-use super::world::World;
-use super::{eventually, port};
+use crate::fixture::{Edit, edited};
 
+const BINARY: &str = env!("CARGO_BIN_EXE_failoverd");
 pub const MEMBER_NAMES: [&str; 3] = ["a", "b", "c"];
 /// The TTL of the leader lease.
-pub const LEASE_TTL: Duration = Duration::from_secs(4);
-/// Timeout for every wait, long enough for a loaded machine.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+const LEASE_TTL: Duration = Duration::from_secs(4);
 
-/// A (from, to) replacement in the text of `demo.toml`.
-pub type Edit = (&'static str, &'static str);
+/// Three daemons probe each target, so each does it less often than one alone.
+const PROBES: &str = r#"[defaults.probe]
+interval = "800ms"
+fast_interval = "400ms"
+timeout = "2s"
+fall = 2
+rise = 1
+"#;
 
-const FAST_TIMINGS: &[Edit] = &[
-    ("startup_grace = \"1s\"", "startup_grace = \"300ms\"\ntilt_for = \"200ms\""),
-    (
-        "interval = \"200ms\"\ntimeout = \"500ms\"\nfall = 3\nrise = 2",
-        "interval = \"800ms\"\nfast_interval = \"400ms\"\ntimeout = \"2s\"\nfall = 2\nrise = 1",
-    ),
-    ("confirm_for = \"1s\"", "confirm_for = \"300ms\""),
-    ("for = \"500ms\"", "for = \"100ms\""),
-    // If another member saw the primary up after the latest observation of the standby, zero loss cannot be proven. The
-    // next leader's observation may be slightly older, so allow some loss.
-    ("rpo = \"0s\"", "rpo = \"30s\""),
-];
-
-/// A running daemon and its control client.
-pub struct Member {
-    pub process: RunningProcess,
-    pub client: Client,
-}
-
-/// The daemons, their etcd cluster, and the environment that they protect.
+/// The daemons, their etcd cluster, and the regions that they protect.
 pub struct DaemonCluster {
-    pub world: World,
+    pub members: [Option<Daemon>; 3],
+    pub regions: Regions,
     pub etcd: Etcd,
-    binary: PathBuf,
+    /// The authority of the certificates with which the members fetch each other's votes.
+    pub certificates: Certificates,
     /// Proxies to etcd, indexed by daemon and then by etcd member.
     etcd_proxies: Vec<Vec<Proxy>>,
     /// The proxy in front of each daemon, through which its peers fetch its votes.
     peer_proxies: Vec<Proxy>,
     ports: Vec<u16>,
-    pub members: [Option<Member>; 3],
     /// Extra environment variables, for one member or (`None`) for all.
     env: Vec<(Option<usize>, String, String)>,
     /// Set if each daemon runs in its own network namespace.
@@ -63,52 +54,9 @@ pub struct DaemonCluster {
 }
 
 impl DaemonCluster {
-    /// Starts everything except the daemons.
-    pub async fn prepare(binary: impl Into<PathBuf>, kube: super::kube::Kube, edits: &[Edit]) -> Result<Self> {
-        Self::prepare_with_etcd(Etcd::start(3), binary, kube, edits).await
-    }
-
-    /// Like `prepare`, on the given etcd cluster.
-    pub async fn prepare_with_etcd(
-        etcd: impl Future<Output = Result<Etcd>>,
-        binary: impl Into<PathBuf>,
-        kube: super::kube::Kube,
-        edits: &[Edit],
-    ) -> Result<Self> {
-        Self::prepare_inner(None, etcd, binary, kube, edits).await
-    }
-
-    /// Like `prepare`, with network namespaces so that packets between the daemons and the store can be dropped.
-    /// Requires root.
-    pub async fn prepare_namespaced(
-        binary: impl Into<PathBuf>,
-        kube: super::kube::Kube,
-        edits: &[Edit],
-    ) -> Result<Self> {
-        let netns = NamespacedNetwork::start(3).await?;
-        let mut this = Self::prepare_inner(Some(netns), Etcd::start(3), binary, kube, edits).await?;
-        let mut contents: Vec<String> = this.world.env().into_iter().map(|(_, value)| value).collect();
-        contents.push(std::fs::read_to_string(this.world.kube.kubeconfig())?);
-        contents.extend(this.peer_proxies.iter().map(|proxy| proxy.addr().to_string()));
-        for index in 0..3 {
-            this.netns.as_mut().context("it is there")?.open_gateways(index, &contents).await?;
-        }
-        Ok(this)
-    }
-
-    async fn prepare_inner(
-        netns: Option<NamespacedNetwork>,
-        etcd: impl Future<Output = Result<Etcd>>,
-        binary: impl Into<PathBuf>,
-        kube: super::kube::Kube,
-        edits: &[Edit],
-    ) -> Result<Self> {
-        let (world, etcd) = tokio::join!(World::start(kube), etcd);
-        let (world, etcd) = (world?, etcd?);
-        for delay in ["rds_promote", "route53_insync"] {
-            world.moto.set_delay(delay, Duration::from_millis(100)).await?;
-        }
-        world.inbox().await?;
+    /// Starts everything except the daemons. With `netns`, packets between them and the store can be dropped, which
+    /// requires root.
+    pub async fn prepare(mut regions: Regions, etcd: Etcd, netns: Option<NamespacedNetwork>) -> Result<Self> {
         let (mut etcd_proxies, mut peer_proxies, mut ports) = (Vec::new(), Vec::new(), Vec::new());
         for index in 0..3 {
             let mut daemon_proxies = Vec::new();
@@ -128,25 +76,40 @@ impl DaemonCluster {
             peer_proxies.push(Proxy::between(Endpoint::local(None, port()?), target).await?);
             ports.push(listen_port);
         }
-        let (binary, members) = (binary.into(), [None, None, None]);
-        let this = Self { world, etcd, binary, etcd_proxies, peer_proxies, ports, members, env: Vec::new(), netns };
-        this.configure(edits)?;
-        let cert_dir = this.dir().display().to_string();
-        this.run_subcommand(&["certs", "init", "--folder", &cert_dir]).await?;
+        let certificates = Certificates::create_in(regions.dir())?;
         for name in MEMBER_NAMES {
-            let domain = format!("zone-{name}");
-            let issue = ["certs", "issue", name, "--domain", &domain, "--host", "127.0.0.1", "--folder", &cert_dir];
-            this.run_subcommand(&issue).await?;
+            certificates.issue(name, &format!("zone-{name}"))?;
         }
+        regions.start_clients();
+        let (members, env) = ([None, None, None], Vec::new());
+        let mut this = Self { members, regions, etcd, certificates, etcd_proxies, peer_proxies, ports, env, netns };
+        this.configure(&[])?;
+        this.open_gateways().await?;
         Ok(this)
     }
 
-    /// Starts all three daemons and waits until one leads and all probes are up.
-    pub async fn start(binary: impl Into<PathBuf>, kube: super::kube::Kube, edits: &[Edit]) -> Result<Self> {
-        let mut this = Self::prepare(binary, kube, edits).await?;
-        (0..3).try_for_each(|index| this.start_member(index, None))?;
-        this.wait_until_settled().await?;
-        Ok(this)
+    /// Lets each daemon in a namespace reach the addresses of its configuration.
+    async fn open_gateways(&mut self) -> Result<()> {
+        let Some(netns) = &mut self.netns else { return Ok(()) };
+        let Regions { layout, .. } = &self.regions;
+        let mut contents: Vec<String> = self.regions.env().into_iter().map(|(_, value)| value).collect();
+        contents.extend([layout.declaration.clone(), layout.chat.clone()]);
+        contents.extend(self.peer_proxies.iter().map(|proxy| proxy.addr().to_string()));
+        for index in 0..3 {
+            netns.open_gateways(index, &contents).await?;
+        }
+        Ok(())
+    }
+
+    /// Starts all three daemons, and waits until one leads and the service is protected. Returns the leader's index.
+    pub async fn start(&mut self) -> Result<usize> {
+        (0..3).try_for_each(|index| self.start_member(index, None))?;
+        self.wait_until_settled().await
+    }
+
+    /// Kills the database and the application of the active region.
+    pub async fn lose_region(&mut self) -> Result<()> {
+        self.regions.lose_active(Fault::Kill).await
     }
 
     /// Returns the namespaced network, or an error if the daemons share the host's network.
@@ -154,23 +117,15 @@ impl DaemonCluster {
         self.netns.as_ref().context("its daemons share the network of the machine")
     }
 
-    async fn run_subcommand(&self, args: &[&str]) -> Result<ProcessOutput> {
-        let output = Failoverd::new(&self.binary).args(args).run(Duration::from_secs(30)).await?;
-        ensure!(output.status.success(), "{args:?}: {output:?}");
-        Ok(output)
-    }
-
     pub fn dir(&self) -> &Path {
-        self.world.dir()
+        self.regions.dir()
     }
 
-    /// Regenerates the configuration from `demo.toml` with these edits.
+    /// Writes the configuration with these edits. Other services can be put in front of `[notify.chat]`.
     pub fn configure(&self, edits: &[Edit]) -> Result<()> {
-        let mut text = std::fs::read_to_string(World::config_path())?;
-        for (from, to) in FAST_TIMINGS.iter().chain(edits) {
-            ensure!(text.matches(from).count() == 1, "{from:?} does not stand in the configuration exactly once");
-            text = text.replace(from, to);
-        }
+        let Regions { layout, .. } = &self.regions;
+        let text = format!("[daemon]\nmode = \"auto\"\n{POLICY}{PROBES}{}{}", layout.declaration, layout.chat);
+        let mut text = edited(text, edits)?;
         let members: Vec<String> = MEMBER_NAMES
             .iter()
             .enumerate()
@@ -212,35 +167,32 @@ impl DaemonCluster {
         let member_file = |kind: &str| dir.join(format!("{}.{kind}", MEMBER_NAMES[index])).display().to_string();
         let etcd_proxies: Vec<String> = self.etcd_proxies[index].iter().map(|proxy| proxy.addr().to_string()).collect();
         let program = match self.netns.as_ref().map(|netns| netns.command_prefix(index)) {
-            None => Failoverd::new(&self.binary),
-            Some(prefix) => Failoverd::new("nsenter").args(prefix.expect("it is one of them")).arg(&self.binary),
+            None => Failoverd::new(BINARY),
+            Some(prefix) => Failoverd::new("nsenter").args(prefix.expect("it is one of them")).arg(BINARY),
         };
         let env = self.env.iter().filter(|(owner, ..)| owner.is_none_or(|owner| owner == index));
         program
             .args(args)
             .arg("--config")
             .arg(dir.join("failoverd.toml"))
-            .envs(self.world.env())
+            .envs(self.regions.env())
             .env("FAILOVERD__DAEMON__NAME", MEMBER_NAMES[index])
             .env("FAILOVERD__DAEMON__STATE", format!("etcd://{}/shop", etcd_proxies.join(",")))
             .env("FAILOVERD__DAEMON__SOCKET", member_file("sock"))
             .env("FAILOVERD__ETCD__LOCAL", self.local_db(index))
             .env("FAILOVERD__VANTAGE_TLS__CERTIFICATE_FILE", member_file("pem"))
             .env("FAILOVERD__VANTAGE_TLS__KEY_FILE", member_file("key"))
-            .env("FAILOVERD__READINESS__EVERY", "0s")
             .envs(env.map(|(_, name, value)| (name, value)))
     }
 
     /// Starts a member's daemon. If `crash_at` is set, it exits at that crash point.
     pub fn start_member(&mut self, index: usize, crash_at: Option<&str>) -> Result<()> {
-        let crash_at = crash_at.map(|point| (failoverd::store::crash::VARIABLE, point));
-        let running = self.command(index, &["run"]).envs(crash_at).start()?;
-        let client = Client::new(&self.dir().join(format!("{}.sock", MEMBER_NAMES[index])))?;
-        self.members[index] = Some(Member { process: running, client });
+        let socket = self.dir().join(format!("{}.sock", MEMBER_NAMES[index]));
+        self.members[index] = Some(Daemon::start(self.command(index, &["run"]), &socket, crash_at)?);
         Ok(())
     }
 
-    pub fn member(&mut self, index: usize) -> &mut Member {
+    pub fn member(&mut self, index: usize) -> &mut Daemon {
         self.members[index].as_mut().expect("it runs")
     }
 
@@ -274,16 +226,9 @@ impl DaemonCluster {
         &mut self,
         index: usize,
         description: &str,
-        mut check: impl FnMut(&StatusView) -> Result<()>,
+        check: impl FnMut(&StatusView) -> Result<()>,
     ) -> Result<StatusView> {
-        let Member { process: running, client } = self.member(index);
-        running
-            .wait_ready(WAIT_TIMEOUT, &format!("{description} at {}", MEMBER_NAMES[index]), async || {
-                let status = client.status().await?;
-                check(&status)?;
-                Ok(status)
-            })
-            .await
+        self.member(index).wait_for_status(&format!("{description} at {}", MEMBER_NAMES[index]), check).await
     }
 
     /// Waits until exactly one running member leads and all running members agree. Returns the leader's index.
@@ -322,42 +267,26 @@ impl DaemonCluster {
         }
     }
 
-    /// Waits until there is a leader and every running member sees the probes up. Returns the leader's index.
+    /// Waits until there is a leader, and the service is protected for every running member. Returns the leader's index.
     pub async fn wait_until_settled(&mut self) -> Result<usize> {
-        let leader = self.wait_for_leader().await?;
-        let healthy = |status: &StatusView| {
-            for probe in status.probes.iter().filter(|probe| probe.name.as_str() != "new-primary") {
-                ensure!(probe.health == Health::Up, "{} is {}: {}", probe.name, probe.health, probe.why);
-            }
-            let grace = status.scenarios[0].guards.iter().find(|guard| guard.name == "startup_grace");
-            ensure!(grace.is_none_or(|guard| guard.passes), "{grace:?}");
-            Ok(())
-        };
-        for index in 0..3 {
-            if self.members[index].is_some() {
-                self.wait_for_status(index, "everything to be up", healthy).await?;
-            }
+        let (leader, since, regions) = (self.wait_for_leader().await?, Instant::now(), &self.regions);
+        for Daemon { process, client } in self.members.iter_mut().flatten() {
+            let check = async || regions.check_protected(&client.status().await?, since).await;
+            process.wait_ready(WAIT_TIMEOUT, "the service to be protected", check).await?;
         }
         Ok(leader)
     }
 
-    /// Waits until this member reports the latest run as done, and the environment is in the failed-over state.
-    pub async fn wait_for_failover(&mut self, index: usize) -> Result<()> {
-        let Member { process: running, client } = self.member(index);
-        running
-            .wait_ready(WAIT_TIMEOUT, &format!("the run to be done, at {}", MEMBER_NAMES[index]), async || {
-                let run = client.runs().await?.into_iter().next().context("there is no run")?;
-                ensure!(run.ended.is_some(), "{run:?}");
-                ensure!(format!("{:?}", run.result).contains("Done"), "{run:?}");
-                Ok(())
-            })
-            .await?;
-        let differences = eventually(WAIT_TIMEOUT, "the world to be as a failover leaves it", async || {
-            let differences = self.world.differences().await?;
-            ensure!(differences.is_empty(), "{differences:?}");
-            Ok(differences)
-        });
-        differences.await.map(drop)
+    /// Waits until this member reports the failover as done, and returns it.
+    pub async fn wait_for_failover(&mut self, index: usize) -> Result<RunView> {
+        let Daemon { process, client } = self.member(index);
+        let is_done = async || {
+            let run = client.runs().await?.into_iter().find(|run| run.plan.as_str().starts_with("shop-failover"));
+            let run = run.context("there is no failover")?;
+            ensure!(run.result == Some(RunResult::Done), "{}", describe_run(&run));
+            Ok(run)
+        };
+        process.wait_ready(WAIT_TIMEOUT, &format!("the failover at {}", MEMBER_NAMES[index]), is_done).await
     }
 
     /// Returns a member's view of the cluster.

@@ -10,14 +10,14 @@
 //!   ([`child::command`]): a test must never be able to touch a real cloud account.
 //!
 //! `install.sh` in this directory installs the programs that the fixtures start.
-// Each consumer (tests, benches, demo) uses its own subset.
-#![allow(dead_code)]
+
+#![allow(clippy::disallowed_methods, reason = "fixtures write to their own Kubernetes cluster without a permit")]
 
 pub mod aws;
 pub mod canary;
+pub mod certificates;
 pub mod child;
-pub mod daemon_cluster;
-pub mod history;
+pub mod daemon;
 pub mod inject;
 pub mod kube;
 pub mod kube_fake;
@@ -142,9 +142,14 @@ fn sweep_leftovers() {
     }
 }
 
-/// Returns this module's directory, which holds the Python scripts and `install.sh`.
+/// Returns this crate's directory, which holds the Python scripts and `install.sh`.
 pub fn fleet_dir() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fleet")
+    env!("CARGO_MANIFEST_DIR").into()
+}
+
+/// Returns the path of a file of the repository.
+fn repository_file(path: &str) -> PathBuf {
+    fleet_dir().ancestors().nth(2).expect("this crate is in tests/fleet").join(path)
 }
 
 /// Returns the directory for artifacts that are built once and reused.
