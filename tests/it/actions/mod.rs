@@ -11,6 +11,7 @@ mod generated;
 mod health_switch;
 mod http;
 pub mod kube;
+mod mariadb_copy;
 mod mysql;
 mod notifications;
 mod pause;
@@ -29,7 +30,7 @@ use providers::sdk::prober::{ProbeClients, ProbeContext};
 use providers::sdk::traits::{ActionContext, AnyAction, Authority, Denied, ReadyContext, ReadyLimits};
 use serde_json::{Value, json};
 
-use crate::fleet::{aws::moto, servers::postgres as pg};
+use fleet::{aws::moto, servers::postgres as pg};
 use kernel::model::{ActionSpec, Applied, EffectKind, Epoch, Observed, Outputs, Repeat, Verified};
 
 /// The secret that these tests use wherever a secret can appear.

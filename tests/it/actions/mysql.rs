@@ -14,13 +14,13 @@ use super::{
     ActionUnderTest, WAIT_TIMEOUT, clients, expect_done, expect_impossible, expect_in_progress, expect_not_yet,
     expect_refused,
 };
-use crate::fleet::inject::proxy::Mode;
-use crate::fleet::inject::small_disk::SmallDisk;
-use crate::fleet::servers::mysql::{Mysql, PASSWORD, Product};
-use crate::fleet::{eventually, merged, scratch_dir, wait_until};
 use crate::probes::{build_probe, expect_facts};
+use fleet::inject::proxy::Mode;
+use fleet::inject::small_disk::SmallDisk;
+use fleet::servers::mysql::{Mysql, PASSWORD, Product};
+use fleet::{eventually, merged, scratch_dir, wait_until};
 
-fn action(verb: &str, params: Value) -> ActionUnderTest {
+pub(super) fn action(verb: &str, params: Value) -> ActionUnderTest {
     ActionUnderTest::new(&format!("mysql.{verb}"), params, &Arc::new(clients())).with_timeout(WAIT_TIMEOUT * 10)
 }
 
@@ -220,7 +220,7 @@ async fn mariadb_is_promoted_rebuilt_and_fenced() -> Result<()> {
 }
 
 /// Returns a primary, and a replica that needs a purged binary log and has a row that no log shows.
-async fn pair_with_purged_log(product: Product) -> Result<[Mysql; 2]> {
+pub(super) async fn pair_with_purged_log(product: Product) -> Result<[Mysql; 2]> {
     let [primary, replica] = Mysql::pair(product).await?;
     replica
         .sql("STOP REPLICA; SET GLOBAL read_only = 0; SET sql_log_bin = 0; INSERT INTO shop.writes VALUES (771)")
@@ -255,12 +255,13 @@ async fn mariadb_keeps_its_data_until_a_copy_has_loaded() -> Result<()> {
     assert_eq!(replica.ids().await?, [771]);
 
     // This row can be dumped, but not loaded.
-    primary.sql("DROP VIEW shop.broken; CREATE TABLE shop.checked (id INT CHECK (id > 0))").await?;
-    primary.sql("SET check_constraint_checks = 0; INSERT INTO shop.checked VALUES (0)").await?;
-    assert_contains(&expect_refused(rejoin().apply().await, false)?, "has its own data again");
+    primary.sql("DROP VIEW shop.broken; CREATE TABLE shop.large AS SELECT REPEAT('x', 5 << 20) AS body").await?;
+    replica.sql("SET GLOBAL max_allowed_packet = 4 << 20").await?;
+    let refusal = expect_refused(rejoin().apply().await, false)?;
+    assert_contains(&refusal, "raise max_allowed_packet of this server; the server has its own data again");
     assert_eq!(replica.ids().await?, [771]);
 
-    primary.sql("DROP TABLE shop.checked").await?;
+    primary.sql("DROP TABLE shop.large").await?;
     // Somebody frees the disk before the retry.
     std::fs::remove_dir_all(dir.path())?;
     rejoin().run().await?;

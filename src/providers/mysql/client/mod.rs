@@ -32,6 +32,8 @@ const MAX_ADDRESSES: usize = 4;
 /// Maximum number of rows that are kept of one result.
 const MAX_ROWS: usize = 100_000;
 const MAX_PACKET_BYTES: usize = 16 << 20;
+/// The largest `max_allowed_packet` that a server can have.
+const MAX_ROW_BYTES: usize = 1 << 30;
 
 /// The driver ignores a name mismatch only if the text of the error contains this word. rustls no longer prints it,
 /// except as the name that was expected. It checks the name after the chain, so the chain is still verified.
@@ -169,6 +171,11 @@ impl Session {
             session.flavor = Flavor::Mariadb;
         }
         Ok(session)
+    }
+
+    /// Opens another connection to the same server, which takes rows of any size. The caller bounds the time.
+    pub(crate) async fn connect_for_large_rows(&self) -> mysql_async::Result<Conn> {
+        Conn::new(driver_options(&self.address, self.ip).max_allowed_packet(Some(MAX_ROW_BYTES))).await
     }
 
     /// Returns the ID of the connection in the server's process list.

@@ -1,4 +1,5 @@
-//! Saves and rebuilds a MariaDB server with its client programs. MariaDB cannot copy itself through SQL.
+//! Saves and rebuilds a MariaDB server through a dump, since MariaDB cannot clone itself. `mariadb-dump` writes the
+//! definitions and the accounts, [`super::snapshot`] the rows, and `mariadb` loads them.
 //! <https://mariadb.com/kb/en/mariadb-dump/>
 
 use std::io;
@@ -7,12 +8,13 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use tokio::fs;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter};
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, BufWriter};
 use tokio::process::Command;
 
+use super::rows::LOAD_SETTINGS;
+use super::snapshot::{MAX_RUN_TIME, Output, Snapshot, has_given_way, unless_silent};
 use crate::mysql::client::address::SslMode;
-use crate::mysql::client::row::Row;
-use crate::mysql::client::{Flavor, Session, quote, quote_identifier};
+use crate::mysql::client::{Session, quote, quote_identifier};
 use crate::mysql::server::events::{self, Events};
 use crate::mysql::server::gtid::Gtids;
 use crate::sdk::action::progress;
@@ -24,23 +26,24 @@ use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
 
 const DUMP: &str = "mariadb-dump";
 const CLIENT: &str = "mariadb";
-const DUMP_OPTIONS: [&str; 12] = [
+const DUMP_OPTIONS: [&str; 5] = [
     // Each statement costs the loader a round trip, and these would add four for each table.
     "--skip-add-locks",
     "--skip-disable-keys",
-    "--all-databases",
+    // It locks no table.
     "--single-transaction",
-    "--routines",
-    "--events",
     "--hex-blob",
-    "--gtid",
-    "--master-data=2",
-    "--flush-privileges",
-    "--ignore-table=mysql.gtid_slave_pos",
     "--max-allowed-packet=1G",
 ];
-/// The start of the comment in which a dump states the position of its snapshot.
-const POSITION_PREFIX: &[u8] = b"-- SET GLOBAL gtid_slave_pos='";
+const SCHEMA_OPTIONS: &[&str] =
+    &["--all-databases", "--ignore-database=mysql", "--no-data", "--skip-triggers", "--routines", "--events"];
+/// The schema `mysql` is loaded after the others, because the `DROP` before each routine revokes the grants on it.
+/// Without `--events`, its table of events would be dumped empty.
+const ACCOUNT_OPTIONS: &[&str] =
+    &["--flush-privileges", "--events", "--ignore-table=mysql.gtid_slave_pos", "--databases", "mysql"];
+/// The triggers are loaded after the rows, for which they have fired already.
+const TRIGGER_OPTIONS: &[&str] =
+    &["--all-databases", "--ignore-database=mysql", "--no-data", "--no-create-db", "--no-create-info", "--triggers"];
 const USER_SCHEMAS: &str = "SELECT SCHEMA_NAME FROM information_schema.SCHEMATA \
     WHERE SCHEMA_NAME NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')";
 /// `mariadb-dump` ends at such a view. The server opens a view only for a column such as `TABLE_ROWS`.
@@ -52,13 +55,14 @@ const SIZE_QUERY: &str = "SELECT SUM(DATA_LENGTH) AS bytes FROM information_sche
 pub(super) const INCOMPLETE_MARKER: &str = "failoverd_incomplete_copy";
 /// Progress is reported in steps of this size.
 const PROGRESS_MIB: u64 = 8;
-/// A longer line is passed on in pieces.
-const CHUNK_BYTES: u64 = 1 << 20;
+/// Free space is checked after so many bytes.
+const CHUNK_BYTES: usize = 1 << 20;
+/// The most that one run of `mariadb-dump` may write. A table's definition has a few kB.
+const MAX_DEFINITION_BYTES: u64 = 512 << 20;
+/// A copy that had to give way starts anew, after a pause for the statement that it gave way to.
+const MAX_COPIES: u32 = 3;
+const PAUSE_AFTER_GIVING_WAY: Duration = Duration::from_secs(5);
 const MAX_STDERR_BYTES: usize = 64 << 10;
-/// The programs have no option for keepalives, and the system's take two hours to find a broken line.
-const MAX_SILENCE: Duration = Duration::from_mins(5);
-/// The step's own timeout usually comes first.
-const MAX_RUN_TIME: Duration = Duration::from_hours(7 * 24);
 
 fn find_program(name: &str) -> Result<PathBuf, Failure> {
     let path = std::env::var_os("PATH").unwrap_or_else(|| DEFAULT_PATH.into());
@@ -89,9 +93,7 @@ pub(crate) async fn estimate_bytes(server: &mut Session) -> Result<u64, Failure>
 
 /// Dumps all of the source but its rows, to find what would end the copy while the server still has its data.
 pub(crate) async fn rehearse(source: &Session) -> Result<(), Failure> {
-    let mut command = command(DUMP, source)?;
-    command.arg("--no-data");
-    let result = dump(command, &mut tokio::io::sink(), None, 0).await;
+    let result = Definitions::read(source, &[]).await;
     result.map(drop).map_err(|error| Failure::refused(format!("the primary cannot be copied: {error}")))
 }
 
@@ -127,58 +129,97 @@ async fn finish(program: Running<'_>, name: &str) -> io::Result<()> {
     }
 }
 
-async fn unless_silent<T>(transfer: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let silent = |_| io::Error::new(io::ErrorKind::TimedOut, "no data has moved for five minutes");
-    tokio::time::timeout(MAX_SILENCE, transfer).await.map_err(silent)?
+/// All of a dump but the rows of the user's tables. It is read at once, right after the snapshot is taken: what changes
+/// between the two would be in the copy, and be replicated again.
+struct Definitions {
+    before_rows: Vec<u8>,
+    after_rows: Vec<u8>,
 }
 
-/// Runs `mariadb-dump` into `sink`, and returns the position of its snapshot. `disk` is the directory that must keep
-/// free space.
-async fn dump(
-    mut command: Command,
-    sink: &mut (impl AsyncWrite + Unpin),
-    disk: Option<&Path>,
+impl Definitions {
+    async fn read(server: &Session, ignored_views: &[String]) -> io::Result<Self> {
+        let read = async |options: &[&str]| {
+            let mut command = command(DUMP, server).map_err(io::Error::other)?;
+            command.args(DUMP_OPTIONS).args(ignored_views.iter().map(|view| format!("--ignore-table={view}")));
+            capture(command.args(options)).await
+        };
+        let (schemas, accounts, triggers) =
+            tokio::try_join!(read(SCHEMA_OPTIONS), read(ACCOUNT_OPTIONS), read(TRIGGER_OPTIONS))?;
+        Ok(Self { before_rows: [schemas, accounts].concat(), after_rows: triggers })
+    }
+}
+
+/// Runs `mariadb-dump`, and returns its output.
+async fn capture(command: &mut Command) -> io::Result<Vec<u8>> {
+    let mut program = Running::start(command)?;
+    let mut stdout = program.child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?.take(MAX_DEFINITION_BYTES);
+    let read = async move {
+        let mut text = Vec::new();
+        while unless_silent(stdout.read_buf(&mut text)).await? > 0 {}
+        if stdout.limit() == 0 {
+            return Err(io::Error::other("its definitions have more than 512 MiB; use a physical backup"));
+        }
+        Ok(text)
+    };
+    Ok(tokio::try_join!(read, finish(program, DUMP))?.0)
+}
+
+/// A file or a loader that takes a dump, and reports its progress.
+struct Transfer<'a, W> {
+    sink: &'a mut W,
+    /// The directory that must keep free space.
+    disk: Option<&'a Path>,
     expected_bytes: u64,
-) -> io::Result<Gtids> {
-    let mut program = Running::start(command.args(DUMP_OPTIONS))?;
-    let mut reader = BufReader::new(program.child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?);
-    let transfer = async move {
-        let (mut line, mut position, mut unchecked) = (Vec::new(), None, CHUNK_BYTES);
-        let mut is_line_start = true;
-        let (mut total, mut report_at, mut meter) = (0_u64, 0, CopyMeter::start());
-        let phase = if disk.is_some() { "saving its data" } else { "copying the source" };
-        while unless_silent((&mut reader).take(CHUNK_BYTES).read_until(b'\n', &mut line)).await? > 0 {
-            if let Some(rest) = line.strip_prefix(POSITION_PREFIX)
-                && is_line_start
-            {
-                let rest = String::from_utf8_lossy(rest);
-                position = rest.split('\'').next().and_then(|text| Gtids::parse(Flavor::Mariadb, text));
-            }
-            unchecked += line.len() as u64;
-            if let Some(directory) = disk
-                && unchecked > CHUNK_BYTES
-            {
+    total: u64,
+    report_at_mib: u64,
+    meter: CopyMeter,
+}
+
+impl<'a, W> Transfer<'a, W> {
+    fn new(sink: &'a mut W, disk: Option<&'a Path>, expected_bytes: u64) -> Self {
+        Self { sink, disk, expected_bytes, total: 0, report_at_mib: 0, meter: CopyMeter::start() }
+    }
+}
+
+impl<W: AsyncWrite + Unpin> Output for Transfer<'_, W> {
+    async fn write(&mut self, statements: &[u8]) -> io::Result<()> {
+        for chunk in statements.chunks(CHUNK_BYTES) {
+            if let Some(directory) = self.disk {
                 let space = rustix::fs::statvfs(directory)?;
                 if space.f_bavail.saturating_mul(space.f_frsize) < RESERVE_BYTES {
                     return Err(io::Error::other("less than 256 MiB would be left free"));
                 }
-                unchecked = 0;
             }
-            unless_silent(sink.write_all(&line)).await?;
-            total += line.len() as u64;
-            let mebibytes = total >> 20;
-            if mebibytes >= report_at {
-                progress::report(&format!("{phase}: {}", meter.describe(total, expected_bytes)));
-                report_at = mebibytes + PROGRESS_MIB;
+            unless_silent(self.sink.write_all(chunk)).await?;
+            self.total += chunk.len() as u64;
+            if self.total >> 20 >= self.report_at_mib {
+                let phase = if self.disk.is_some() { "saving its data" } else { "copying the source" };
+                progress::report(&format!("{phase}: {}", self.meter.describe(self.total, self.expected_bytes)));
+                self.report_at_mib = (self.total >> 20) + PROGRESS_MIB;
             }
-            is_line_start = line.ends_with(b"\n");
-            line.clear();
         }
-        sink.flush().await?;
-        Ok::<_, io::Error>(position)
-    };
-    let (position, ()) = tokio::try_join!(transfer, finish(program, DUMP))?;
-    position.ok_or_else(|| io::Error::other("the dump states no GTID position"))
+        Ok(())
+    }
+}
+
+/// Dumps a server, and returns the position of its snapshot.
+async fn dump(
+    server: &Session,
+    ignored_views: &[String],
+    mut transfer: Transfer<'_, impl AsyncWrite + Unpin>,
+) -> io::Result<Gtids> {
+    let mut snapshot = Snapshot::take(server).await?;
+    let definitions = Definitions::read(server, ignored_views).await?;
+    transfer.write(&definitions.before_rows).await?;
+    transfer.write(LOAD_SETTINGS.as_bytes()).await?;
+    snapshot.write_rows(&mut transfer).await?;
+    let position = snapshot.position.clone();
+    drop(snapshot);
+    transfer.write(&definitions.after_rows).await?;
+    let note = format!("-- SET GLOBAL gtid_slave_pos={};\n", quote(&position.last_per_domain()));
+    transfer.write(note.as_bytes()).await?;
+    unless_silent(transfer.sink.flush()).await?;
+    Ok(position)
 }
 
 /// Dumps a fenced server to a file on the daemon's machine that only its owner can read, and returns the path.
@@ -190,19 +231,17 @@ pub(crate) async fn save(
 ) -> ActionResult<String> {
     let directory = directory.ok_or_else(|| Failure::refused("there is no directory for them"))?;
     let (path, partial) = (directory.join(format!("{name}.sql")), directory.join(format!("{name}.sql.partial")));
-    let (mut command, mut header) = (command(DUMP, server)?, String::new());
     // Nobody can repair a view on a fenced server, and it holds no rows.
-    for view in server.query(INVALID_VIEWS).await?.iter().map(Row::first) {
-        command.arg(format!("--ignore-table={view}"));
-        header += &format!("-- Left out, because it is invalid: the view {}\n", one_line(view));
-    }
+    let views: Vec<String> = server.query(INVALID_VIEWS).await?.iter().map(|row| row.first().to_owned()).collect();
+    let left_out = |view: &String| format!("-- Left out, because it is invalid: the view {}\n", one_line(view));
+    let header: String = views.iter().map(left_out).collect();
     let expected_bytes = estimate_bytes(server).await?;
     let write = async {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).await?;
         let file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&partial).await?;
         let mut file = BufWriter::new(file);
         file.write_all(header.as_bytes()).await?;
-        dump(command, &mut file, Some(directory), expected_bytes).await?;
+        dump(server, &views, Transfer::new(&mut file, Some(directory), expected_bytes)).await?;
         file.get_ref().sync_all().await?;
         fs::rename(&partial, &path).await?;
         fs::File::open(directory).await?.sync_all().await
@@ -255,6 +294,26 @@ async fn settle_events(context: &ActionContext, server: &mut Session, was_schedu
     Ok(())
 }
 
+/// Clears the server, and loads a dump of `source`. The inner result is that of the transfer.
+async fn load(context: &ActionContext, server: &mut Session, source: &mut Session) -> ActionResult<io::Result<Gtids>> {
+    let (mut loader, expected_bytes) = (loader(server, Stdio::piped())?, estimate_bytes(source).await?);
+    clear(context, server).await?;
+    let load = async move {
+        let mut program = Running::start(&mut loader)?;
+        let mut input = BufWriter::new(program.child.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?);
+        // The loader ends when `input` is dropped. Its error explains a broken pipe.
+        let feed = async move {
+            match dump(source, &[], Transfer::new(&mut input, None, expected_bytes)).await {
+                Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
+                position => Ok(position),
+            }
+        };
+        tokio::try_join!(feed, finish(program, CLIENT))?.0
+    };
+    let load = context.acquire_permit()?.spend(load);
+    Ok(load.await)
+}
+
 /// Replaces the data of a fenced server with that of `source`, which had `known` before. The server's GTIDs are
 /// replaced last. If the copy fails, the server gets the dump `saved` back.
 pub(crate) async fn copy(
@@ -264,27 +323,19 @@ pub(crate) async fn copy(
     known: &Gtids,
     saved: Option<&str>,
 ) -> ActionResult<()> {
-    let (dumper, mut loader) = (command(DUMP, source)?, loader(server, Stdio::piped())?);
-    let expected_bytes = estimate_bytes(source).await?;
     let was_scheduler_on = events::is_scheduler_on(server).await?;
     if was_scheduler_on {
         server.execute(context, "SET GLOBAL event_scheduler = OFF").await?;
     }
-    clear(context, server).await?;
-    let load = async move {
-        let mut program = Running::start(&mut loader)?;
-        let mut input = BufWriter::new(program.child.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?);
-        // The loader ends when `input` is dropped. Its error explains a broken pipe.
-        let feed = async move {
-            match dump(dumper, &mut input, None, expected_bytes).await {
-                Err(error) if error.kind() == io::ErrorKind::TimedOut => Err(error),
-                position => Ok(position),
-            }
-        };
-        tokio::try_join!(feed, finish(program, CLIENT))?.0
-    };
-    let load = context.acquire_permit()?.spend(load);
-    let result: io::Result<Gtids> = load.await;
+    // The source's session is idle during each transfer.
+    source.query("SET SESSION wait_timeout = 604800").await?;
+    let mut result = load(context, server, source).await?;
+    for _ in 1..MAX_COPIES {
+        let Some(error) = result.as_ref().err().filter(|error| has_given_way(error)) else { break };
+        progress::report(&one_line(&format!("the copy starts anew, because {error}")));
+        tokio::time::sleep(PAUSE_AFTER_GIVING_WAY).await;
+        result = load(context, server, source).await?;
+    }
     let unmark = format!("SET SESSION sql_log_bin = 0; DROP DATABASE {INCOMPLETE_MARKER}");
     let position = match result {
         Ok(position) => position,

@@ -6,6 +6,8 @@ pub(super) mod link;
 mod listing;
 pub(super) mod pair;
 pub(super) mod record;
+mod rows;
+mod snapshot;
 pub(super) mod steps;
 
 use crate::mysql::client::error::ClientError;
