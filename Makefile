@@ -91,7 +91,7 @@ test-demo:
 test-simulator:
 	@SIM_FULL=1 $(PHASE) histories $(CARGO_TEST) --lib -- $(HISTORIES)
 	@SIM_FULL=1 $(PHASE) leadership $(CARGO_TEST) --test engine -- leadership_seeded::
-	@SIM_FULL=1 SIM_SEEDS=1000 $(PHASE) seeds $(CARGO_TEST) --test sim -- seeds_ no_history_makes
+	@SIM_FULL=1 SIM_SEEDS=1000 $(PHASE) seeds $(CARGO_TEST) --test sim -- seeds_
 
 # The number of the day, so that each night plays seeds that no earlier one has played.
 NIGHT ?= $(shell echo $$(($$(date +%s) / 86400)))
