@@ -12,7 +12,7 @@ fi
 mkdir "$work/new" "$work/old"
 if [[ $1 == *.deb ]]; then cp "$1" "$work/new"; else COMPRESSION=none "$here/../../deploy/debian/build.sh" "$1" "$work/new"; fi
 dpkg-deb --extract "$work"/new/*.deb "$work/files"
-git -C "$here/../.." archive "$last_release" deploy systemd config LICENSE | tar -C "$work/old" -x
+git -C "$here/../.." archive "$last_release" | tar -C "$work/old" -x
 COMPRESSION=none "$work/old/deploy/debian/build.sh" "$work/files/usr/bin/failoverd" "$work/old"
 cp "$here/postgresql_routine_inside.sh" "$work"
 echo 'bash /run/work/postgresql_routine_inside.sh' >"$work/check.sh"

@@ -89,12 +89,22 @@ step "a dump to another directory"
 failoverd execute dump --yes --watch >/dev/null
 ls /srv/dumps/postgres.latest
 
-step "an upgrade from the last release, whose agent starts the server itself"
+step "an upgrade from the last release"
 switch_to west
 dpkg -i /run/work/new/*.deb >/dev/null
 within 60 protected west
 switch_to east
-within 20 objects 'runs outside of postgresql@15-east'
+within 5 in_unit west
+in_unit east
+
+step "a standby that was started by hand is named"
+systemctl stop postgresql@15-west
+as_postgres pg_ctlcluster --skip-systemctl-redirect 15 west start
+within 20 objects 'runs outside of postgresql@15-west'
+systemctl stop postgresql@15-west
+as_postgres pg_ctlcluster --skip-systemctl-redirect 15 west stop || true
+systemctl start postgresql@15-west
+within 60 protected east
 
 step "a switchover while an upload takes 4 s"
 echo 4 >/srv/delay
