@@ -20,8 +20,8 @@ export CLIPPY_ARGS := $(if $(filter deny,$(WARNINGS)),-Dwarnings,--cap-lints=war
 CARGO_FLAGS += --no-default-features --features all-providers
 endif
 
-# The tests on servers are not among cargo's defaults.
-ALL_TARGETS := --all-targets --test it
+# `--all-targets` leaves out the tests on servers, even beside `--test it`. The others keep the second core busy.
+WITH_SERVER_TESTS := --test '*' --examples --bench daemon
 # rustc's allocator then causes a third of the page faults.
 HUGE_PAGES := MALLOC_CONF=thp:always
 TARGET := $(or $(CARGO_TARGET_DIR),target)
@@ -53,7 +53,7 @@ test: ## For each change: `cargo test`, and round trips on real servers
 
 test-long: check-long-requirements ## The rest of what CI runs: linters, the other servers, more seeds and histories (as root)
 	@tests/fleet/install.sh long
-	@cargo build $(CARGO_FLAGS) $(ALL_TARGETS)
+	@cargo build $(CARGO_FLAGS) $(WITH_SERVER_TESTS)
 	@$(PHASE) 'tests as root' $(CARGO_TEST) --lib -- --ignored --skip write_fixtures
 	$(side_by_side)
 	@tests/it/slowest.py target/nextest/default/junit.xml
@@ -63,7 +63,8 @@ check-long-requirements:
 	@cargo nextest --version >/dev/null 2>&1 || { echo 'make: run `cargo install --locked cargo-nextest`' >&2; exit 1; }
 
 build-tests:
-	@$(HUGE_PAGES) $(PHASE) build cargo build $(CARGO_FLAGS) $(ALL_TARGETS)
+	@$(HUGE_PAGES) $(PHASE) build cargo build $(CARGO_FLAGS) $(WITH_SERVER_TESTS)
+	@$(HUGE_PAGES) $(PHASE) 'build unit tests' cargo build $(CARGO_FLAGS) --all-targets
 
 # What does not depend on time gets the CPU time that the tests on servers leave, and the simulator what is left then.
 define side_by_side
@@ -137,7 +138,8 @@ lint: ## Format check, script linters and clippy
 	@cargo fmt --all --check
 	@tests/fleet/install.sh
 	@tests/lint/run.sh
-	@cargo clippy $(CARGO_FLAGS) $(ALL_TARGETS) -- -D warnings
+	@cargo clippy $(CARGO_FLAGS) --all-targets -- -D warnings
+	@cargo clippy $(CARGO_FLAGS) --test it -- -D warnings
 
 packages: ## The Debian package, the archive, the image and the chart, in target/dist-files; each is tried (as root)
 	@tests/fleet/install.sh packages

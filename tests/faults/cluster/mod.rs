@@ -27,7 +27,7 @@ use fleet::two_way::regions::sees_outage;
 use kernel::model::{Epoch, IncidentId, JournalEntry, JournalRecord};
 use kernel::report::view::StatusView;
 
-use self::daemons::{DaemonCluster, MEMBER_NAMES};
+use self::daemons::DaemonCluster;
 use crate::fixture::Edit;
 
 /// The scenario of the first failover.

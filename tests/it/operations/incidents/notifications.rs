@@ -1,7 +1,5 @@
 //! Notifications, escalation and follow-up duties, with the real daemon.
 
-use std::time::Duration;
-
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
