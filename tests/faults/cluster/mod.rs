@@ -24,7 +24,7 @@ use fleet::servers::etcd::Etcd;
 use fleet::two_way::Regions;
 use fleet::two_way::pairs::RedisPair;
 use fleet::two_way::regions::sees_outage;
-use kernel::model::{Epoch, IncidentId, JournalEntry, JournalRecord};
+use kernel::model::{Epoch, Health, IncidentId, JournalEntry, JournalRecord};
 use kernel::report::view::StatusView;
 
 use self::daemons::DaemonCluster;
@@ -57,12 +57,15 @@ fn incident(status: &StatusView) -> Result<IncidentId> {
     status.scenarios.iter().find_map(|scenario| scenario.incident.clone()).context("no incident is open")
 }
 
-/// Waits until each of the given members sees that the primary is down.
+/// Waits until each of the given members sees that the primary is down. The application may be seen first, and a
+/// command to fail over would then be checked like a planned move.
 async fn wait_for_outage(cluster: &mut DaemonCluster, members: &[usize]) -> Result<()> {
     for member in members {
         cluster
             .wait_for_status(*member, "the outage to be seen", |status| {
                 ensure!(sees_outage(status), "{:?}", status.scenarios);
+                let primary = status.probes.iter().find(|probe| probe.name.as_str() == "shop-redis-us-east-1");
+                ensure!(primary.is_some_and(|probe| probe.health == Health::Down), "{primary:?}");
                 Ok(())
             })
             .await?;
