@@ -24,6 +24,7 @@ all            moto==5.2.5                   -
 all            flask==3.1.3                  -
 all            flask-cors==6.0.5             -
 test,benches   curl                          curl
+long           mariadb-backup                mariadb-backup
 test,benches   mariadb-client                mariadb-dump
 test,benches   ^mariadb-server-core[-.0-9]*$ /usr/sbin/mariadbd
 test,benches   redis-server                  redis-server                                  redis-server

@@ -70,12 +70,24 @@ impl Mysql {
 
     /// Starts a primary and its replica.
     pub async fn pair(product: Product) -> Result<[Self; 2]> {
-        let (mut primary, mut replica) = (Self::configure(product, 1).await?, Self::configure(product, 2).await?);
+        Self::with_replicas(product).await
+    }
+
+    /// Starts a primary, and replicas of it for the rest of the array.
+    pub async fn with_replicas<const N: usize>(product: Product) -> Result<[Self; N]> {
+        let (mut primary, mut replicas) = (Self::configure(product, 1).await?, Vec::new());
         primary.initialize().await?;
-        let mut copy = command("cp");
-        copy.arg("-a").arg(primary.data()).arg(replica.data());
-        run(copy, TIMEOUT).await?;
-        tokio::try_join!(primary.start_as_primary(), replica.start())?;
+        for id in (2..).take(N - 1) {
+            let replica = Self::configure(product, id).await?;
+            let mut copy = command("cp");
+            copy.arg("-a").arg(primary.data()).arg(replica.data());
+            run(copy, TIMEOUT).await?;
+            replicas.push(replica);
+        }
+        tokio::try_join!(
+            primary.start_as_primary(),
+            futures::future::try_join_all(replicas.iter_mut().map(Self::start))
+        )?;
         let port = primary.entry.port();
         // Without TLS, the default from MariaDB 11.4 on, so that the proxy recognizes replication.
         let follow = match product {
@@ -89,9 +101,12 @@ impl Mysql {
                  GET_SOURCE_PUBLIC_KEY = 1"
             ),
         };
-        replica.sql(&format!("{follow}; START REPLICA")).await?;
-        eventually(TIMEOUT, "the replica to have the table", async || replica.ids().await).await?;
-        Ok([primary, replica])
+        for replica in &replicas {
+            replica.sql(&format!("{follow}; START REPLICA")).await?;
+            eventually(TIMEOUT, "the replica to have the table", async || replica.ids().await).await?;
+        }
+        replicas.insert(0, primary);
+        replicas.try_into().map_err(|_| anyhow::anyhow!("there are not {N} servers"))
     }
 
     async fn configure(product: Product, server_id: u32) -> Result<Self> {

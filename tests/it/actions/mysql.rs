@@ -538,10 +538,15 @@ async fn wait_for_ids(server: &Mysql, expected: &[i64]) -> Result<()> {
 /// Returns a primary with the rows 2 and 3, and a replica that streams from it with equal GTIDs and the rows 1 and 3.
 async fn pair_with_reused_gtid(product: Product) -> Result<[Mysql; 2]> {
     let [mut primary, replica] = Mysql::pair(product).await?;
+    reuse_gtid(&mut primary, &replica).await?;
+    Ok([primary, replica])
+}
+
+async fn reuse_gtid(primary: &mut Mysql, replica: &Mysql) -> Result<()> {
     primary.snapshot().await?;
     primary.write(1).await?;
     let written_at = jiff::Timestamp::now().as_second();
-    wait_for_ids(&replica, &[1]).await?;
+    wait_for_ids(replica, &[1]).await?;
     replica.sql("STOP REPLICA").await?;
     eventually(WAIT_TIMEOUT, "the next second", async || {
         ensure!(jiff::Timestamp::now().as_second() > written_at, "the logs count whole seconds");
@@ -557,8 +562,53 @@ async fn pair_with_reused_gtid(product: Product) -> Result<[Mysql; 2]> {
     primary.sql("SET GLOBAL read_only = 0").await?;
     primary.write(3).await?;
     replica.sql("START REPLICA").await?;
-    wait_for_ids(&replica, &[1, 3]).await?;
-    Ok([primary, replica])
+    wait_for_ids(replica, &[1, 3]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn server_from_mariadb_backup_is_attached_without_a_copy() -> Result<()> {
+    let ([primary, mut restored], dir) = (Mysql::pair(Product::Mariadb).await?, scratch_dir("stranded")?);
+    primary.write(1).await?;
+    restored.kill9();
+    std::fs::remove_dir_all(restored.data())?;
+    let target = format!("--target-dir={}", restored.data().display());
+    let source = [("datadir", primary.data()), ("socket", primary.data().with_file_name("socket"))];
+    let source = source.map(|(option, path)| format!("--{option}={}", path.display()));
+    for stage in [&["--backup", "--user=root", &source[0], &source[1]][..], &["--prepare"]] {
+        let mut tool = tokio::process::Command::new("mariadb-backup");
+        let output = tool.arg("--no-defaults").args(stage).arg(&target).output().await?;
+        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    }
+    primary.write(2).await?;
+    restored.start().await?;
+
+    action("rejoin", json!({ "url": restored.url(), "source": primary.url(), "save_to": dir.path() })).run().await?;
+    assert_eq!(restored.ids().await?, [1, 2]);
+    assert_eq!(std::fs::read_dir(dir.path())?.count(), 0, "a rebuild would have saved it");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn third_mariadb_is_rebuilt_from_a_replica_that_had_diverged() -> Result<()> {
+    let ([mut primary, diverged, third], dir) =
+        (Mysql::with_replicas(Product::Mariadb).await?, scratch_dir("stranded")?);
+    third.sql("STOP REPLICA").await?;
+    reuse_gtid(&mut primary, &diverged).await?;
+    third.sql("START REPLICA").await?;
+    wait_for_ids(&third, &[2, 3]).await?;
+    let [source, standby] =
+        [&primary, &diverged].map(|server| build_probe(json!({ "mysql": { "url": server.url() } })));
+    eventually(WAIT_TIMEOUT, "the comparison", async || {
+        expect_facts(&source).await;
+        ensure!(expect_facts(&standby).await.has(Symptom::Diverged));
+        Ok(())
+    })
+    .await?;
+    primary.kill9();
+    action("promote", json!({ "url": diverged.url() })).run().await?;
+    action("rejoin", json!({ "url": third.url(), "source": diverged.url(), "save_to": dir.path() })).run().await?;
+    assert_eq!(third.ids().await?, [1, 3]);
+    Ok(())
 }
 
 async fn replica_with_reused_gtid_is_reported_and_rebuilt(product: Product) -> Result<()> {

@@ -18,7 +18,7 @@ use crate::mysql::rebuild::{self, dump};
 use crate::mysql::server::privileges::{self, Need};
 use crate::mysql::server::reused_gtids::{self, Reuse};
 use crate::mysql::server::state::{SEMI_SYNC_REPLICA, SEMI_SYNC_SOURCE, State};
-use crate::mysql::server::{binary_log, contents, read_only, relay_log};
+use crate::mysql::server::{binary_log, contents, read_only, relay_log, restored};
 use crate::mysql::settings::{MysqlFollow, MysqlRejoin};
 use crate::sdk::action::progress;
 use crate::sdk::action::stranded::StrandedWrites;
@@ -292,6 +292,13 @@ impl TryAction for Rejoin {
         let mut pair = Pair::connect_checked(context, &self.params).await?;
         let link = Link::new(&self.params.replication, &pair.source, &pair.own).await?;
         self.isolate(context, &mut pair).await?;
+        let backup = restored::backup_position(&mut pair.server, &pair.own).await.map_err(Failure::from)?;
+        let backup = backup.filter(|position| position.is_within(&pair.primary.executed));
+        if let Some(position) = &backup {
+            let statement = format!("SET GLOBAL gtid_slave_pos = {}", quote(&position.last_per_domain()));
+            pair.server.execute(context, &statement).await?;
+            pair.refresh().await?;
+        }
         let errant = pair.own.errant(&pair.primary);
         let mut reason = (!errant.is_empty()).then(|| {
             format!(
@@ -316,7 +323,8 @@ impl TryAction for Rejoin {
         if reason.is_none() && pair.own.lacks_own_transactions(&pair.primary) {
             reason = Some("it has lost transactions of its own, which it would not replicate".to_owned());
         }
-        if reason.is_none() && self.divergence == Divergence::Rebuild && !pair.own.executed.is_empty() {
+        let may_have_been_primary = backup.is_none() && !pair.own.executed.is_empty();
+        if reason.is_none() && self.divergence == Divergence::Rebuild && may_have_been_primary {
             reason = binary_log::doubt_after_restart(&mut pair.server, &pair.own).await?;
         }
         if reason.is_none() && self.has_reused_gtids(context).await {

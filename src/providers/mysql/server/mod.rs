@@ -10,5 +10,6 @@ pub(super) mod log_events;
 pub(super) mod privileges;
 pub(super) mod read_only;
 pub(super) mod relay_log;
+pub(super) mod restored;
 pub(super) mod reused_gtids;
 pub(super) mod state;

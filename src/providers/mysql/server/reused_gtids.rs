@@ -4,6 +4,8 @@
 //! lost ones, and reconnects once the primary has caught up, skips the new ones without an error. The GTID sets are then
 //! equal. But the replica's copy of the first transaction after that restart is older than the restart.
 
+use std::collections::VecDeque;
+use std::sync::Mutex;
 use std::time::Duration;
 
 use super::gtid::Gtids;
@@ -12,6 +14,7 @@ use super::state::State;
 use crate::mysql::client::error::ClientError;
 use crate::mysql::client::row::Row;
 use crate::mysql::client::{Flavor, Session, quote};
+use crate::sdk::sync::lock;
 
 /// The time for one comparison. For each restart, a server reads up to one file of its log.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
@@ -21,6 +24,13 @@ const MAX_FILES: usize = 32;
 const MAX_RESTARTS: usize = 4;
 /// Selects a row if a MariaDB replica logs its own time in place of its source's.
 const OWN_CLOCK_QUERY: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name = 'secure_timestamp' AND Value = 'YES'";
+
+/// Maximum number of reused GTIDs that are remembered.
+const MAX_KNOWN: usize = 64;
+
+/// The reused GTIDs that this process has found, each with the position before it. Two replicas of that primary may
+/// differ there too, but neither has restarted, so nothing in their own logs points to the place.
+static KNOWN: Mutex<VecDeque<(Gtids, Gtids)>> = Mutex::new(VecDeque::new());
 
 /// The result of a comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,10 +44,40 @@ pub(crate) enum Reuse {
 
 /// Compares a replica with its source. Either may be the one that has restarted. The caller bounds the time.
 pub(crate) async fn compare(replica: &mut Session, source: &mut Session) -> Result<Reuse, ClientError> {
-    if after_restarts_of(replica, source).await? == Reuse::Found {
+    if differ_at_known_gtid(replica, source).await? || after_restarts_of(replica, source).await? == Reuse::Found {
         return Ok(Reuse::Found);
     }
     after_restarts_of(source, replica).await
+}
+
+/// True if the two hold different transactions under a GTID that any server is known to have reused.
+async fn differ_at_known_gtid(first: &mut Session, second: &mut Session) -> Result<bool, ClientError> {
+    let known = lock(&KNOWN).clone();
+    if known.is_empty() {
+        return Ok(false);
+    }
+    let executed = [State::fetch(first).await?.executed, State::fetch(second).await?.executed];
+    for (gtid, before) in known.iter().filter(|(gtid, _)| executed.iter().all(|own| gtid.is_within(own))) {
+        let mut times = Vec::new();
+        for (server, executed) in [&mut *first, &mut *second].into_iter().zip(&executed) {
+            if server.query(OWN_CLOCK_QUERY).await?.is_empty() {
+                let read = unless_unavailable(read_transaction(server, executed, gtid, before).await)?;
+                times.extend(read.map(|transaction| transaction.committed_at));
+            }
+        }
+        if matches!(times[..], [first, second] if first != second) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn remember(gtid: Gtids, before: Gtids) {
+    let mut known = lock(&KNOWN);
+    if known.iter().all(|(other, _)| *other != gtid) {
+        known.truncate(MAX_KNOWN - 1);
+        known.push_front((gtid, before));
+    }
 }
 
 async fn after_restarts_of(server: &mut Session, other: &mut Session) -> Result<Reuse, ClientError> {
@@ -56,8 +96,13 @@ async fn after_restarts_of(server: &mut Session, other: &mut Session) -> Result<
             // It has started as a replica, or a client has set the time.
             Some(first) if !first.gtid.has_origin(own.id()) || first.committed_at < started_at => continue,
             Some(first) if first.gtid.is_within(&copy.executed) => {
-                let twin = unless_unavailable(read_twin(server, &file, other, &copy, &first.gtid).await)?;
+                let before = match server.flavor {
+                    Flavor::Mysql => own.executed.missing_from(&first.gtid, ""),
+                    Flavor::Mariadb => select_gtids(server, &format!("BINLOG_GTID_POS({}, 4)", quote(&file))).await?,
+                };
+                let twin = unless_unavailable(read_transaction(other, &copy.executed, &first.gtid, &before).await)?;
                 if twin.is_some_and(|twin| twin.committed_at < started_at) {
+                    remember(first.gtid, before);
                     return Ok(Reuse::Found);
                 }
                 restarts += 1;
@@ -73,25 +118,24 @@ async fn after_restarts_of(server: &mut Session, other: &mut Session) -> Result<
     Ok(result)
 }
 
-/// Returns the transaction that `other` holds under the first GTID of the server's `file`.
-async fn read_twin(
+/// Returns the transaction that a server holds under a GTID. MariaDB needs the position `before` it.
+async fn read_transaction(
     server: &mut Session,
-    file: &str,
-    other: &mut Session,
-    copy: &State,
+    executed: &Gtids,
     gtid: &Gtids,
+    before: &Gtids,
 ) -> Result<Option<Transaction>, ClientError> {
     let skipped = match server.flavor {
         Flavor::Mysql => {
             // The server would log a request for purged transactions as a broken replica.
-            if gtid.is_within(&select_gtids(other, "@@global.gtid_purged").await?) {
+            if gtid.is_within(&select_gtids(server, "@@global.gtid_purged").await?) {
                 return Ok(None);
             }
-            copy.executed.missing_from(gtid, "")
+            executed.missing_from(gtid, "")
         }
-        Flavor::Mariadb => select_gtids(server, &format!("BINLOG_GTID_POS({}, 4)", quote(file))).await?,
+        Flavor::Mariadb => before.clone(),
     };
-    let first = read_beginning(other, Start::After(&skipped)).await?.first;
+    let first = read_beginning(server, Start::After(&skipped)).await?.first;
     Ok(first.filter(|first| first.gtid == *gtid))
 }
 
