@@ -10,6 +10,7 @@ use redis::cmd;
 
 use super::client::{execute, query};
 use super::replication::info_field;
+use crate::redis::reprotect::sync_hold;
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::failure::WriteFailure;
 use crate::sdk::traits::{ActionContext, ActionResult};
@@ -91,6 +92,7 @@ pub(super) async fn lift(
     if !is_set(connection, deadline).await? {
         return Ok(());
     }
+    sync_hold::lift(context, connection, deadline).await?;
     let required = read_setting(connection, MIN_REPLICAS, deadline).await?;
     write_setting(context, connection, MIN_REPLICAS, required % BLOCK, deadline).await
 }

@@ -122,6 +122,7 @@ impl TryAction for Promote {
             return Ok(vec![Finding::not_ready(name, Aspect::Matches, reason).with("replica of", "nobody")]);
         };
         let dataset = check_dataset(&mut connection, &link, deadline).await;
+        let server = query::<String>(&mut connection, cmd("INFO").arg("server"), deadline).await.unwrap_or_default();
         drop(connection);
         let stale = match dataset {
             Err(failure) => Some(failure.reason),
@@ -132,6 +133,10 @@ impl TryAction for Promote {
             Finding::ready(name, Aspect::Matches).with("replica of", format!("{host}:{port}")),
             Finding::from_problem(name, Aspect::Fresh, stale).with_measurement("offset", offset),
         ];
+        if self.params.rewrite_config && crate::redis::replication::info_field(&server, "config_file") == Some("") {
+            let remark = "it has no configuration file, so a restart after a move makes it a replica again";
+            findings.push(Finding::ready("its role", Aspect::Exists).with("not stored", remark));
+        }
         let mut check = Check::new(&self.params.url, deadline);
         check.commands = vec![promote_command(), test_write(&context.context)];
         check.suspends_min_replicas = self.params.rewrite_config;

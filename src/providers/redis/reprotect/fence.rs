@@ -8,12 +8,13 @@ use serde_json::{Value, json};
 
 use super::local_writes;
 use super::settings::RedisFence;
+use super::sync_hold::SyncSettings;
 use crate::redis::client::{connect, query, resume};
 use crate::redis::replication::{Role, fetch_role};
 use crate::redis::{epoch, permissions, write_block};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::readiness::database::Question;
-use crate::sdk::traits::{Action, ActionContext, ActionResult, ReadyContext, TryAction};
+use crate::sdk::traits::{Action, ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Finding, Observed, Verified};
 
 /// Makes a master, or a writable replica, refuse writes.
@@ -55,7 +56,12 @@ impl TryAction for Fence {
             local_writes::refuse(context, &mut connection, deadline).await?;
             "replica-read-only was turned on".to_owned()
         } else {
+            let sync = SyncSettings::fetch(&mut connection, deadline).await?;
             write_block::set(context, &mut connection, deadline).await?;
+            // After the block, because whatever lifts that lifts this too.
+            if let Some(sync) = sync {
+                sync.hold(context, &mut connection, deadline).await.map_err(ActionError::after_write)?;
+            }
             format!("{} was raised", write_block::MIN_REPLICAS)
         };
         let note = write_block::rewrite_config(context, &mut connection, deadline).await;

@@ -8,3 +8,4 @@ pub(super) mod min_replicas;
 pub(super) mod rejoin;
 pub(super) mod settings;
 pub(crate) mod stream;
+pub(crate) mod sync_hold;

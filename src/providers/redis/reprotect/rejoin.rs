@@ -110,6 +110,12 @@ impl Rejoin {
     /// Restores `min-replicas-to-write` on the master, if a promotion has suspended it and the replicas are back.
     async fn restore_master(&self, context: &ActionContext, deadline: Instant) -> ActionResult<()> {
         let mut master = connect(&self.params.master, deadline).await?;
+        // Whoever has lifted its fence by hand may have left this part.
+        if !write_block::is_set(&mut master, deadline).await?
+            && super::sync_hold::lift(context, &mut master, deadline).await?
+        {
+            write_block::rewrite_config(context, &mut master, deadline).await;
+        }
         if min_replicas::suspension(&mut master, deadline).await? == Suspension::Restorable {
             min_replicas::restore(context, &mut master, deadline).await?;
             write_block::rewrite_config(context, &mut master, deadline).await;

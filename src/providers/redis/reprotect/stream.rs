@@ -67,6 +67,10 @@ async fn read_reply(reader: &mut Reader) -> Result<String, Failure> {
         }
         match line.trim() {
             "" => {}
+            // Sentinel has just made it a replica, or it is busy with its data.
+            error if ["-NOMASTERLINK", "-LOADING", "-BUSY"].iter().any(|code| error.starts_with(code)) => {
+                return Err(Failure::retryable(format!("redis: PSYNC: {}", &error[1..])));
+            }
             error if error.starts_with('-') => return Err(Failure::refused(format!("redis: PSYNC: {}", &error[1..]))),
             reply => return Ok(reply.to_owned()),
         }

@@ -56,6 +56,32 @@ async fn fence_refuses_writes_until_it_is_undone_or_the_server_is_promoted() -> 
 }
 
 #[tokio::test]
+async fn fenced_master_does_not_overwrite_a_server_that_forgets_its_promotion() -> Result<()> {
+    let ((old, new), dir) = (failed_over(false).await?, scratch_dir("stranded")?);
+    let settings = async || {
+        old.call::<std::collections::BTreeMap<String, String>>(&["CONFIG", "GET", "repl-diskless-sync*"]).await
+    };
+    let before = settings().await?;
+    new.call::<()>(&["SET", "paid", "1"]).await?;
+    action("redis.fence", json!({ "url": old.url() })).run().await?;
+
+    new.call::<()>(&["REPLICAOF", "127.0.0.1", &old.port().to_string()]).await?;
+    fleet::eventually(std::time::Duration::from_secs(30), "the request for a copy", async || {
+        anyhow::ensure!(old.info("slave0").await?.contains("wait_bgsave"));
+        Ok(())
+    })
+    .await?;
+    assert!(new.call::<bool>(&["EXISTS", "paid"]).await?);
+    assert!(settings().await?["repl-diskless-sync-delay"].parse::<u64>()? > 365 * 86_400);
+
+    new.call::<()>(&["REPLICAOF", "NO", "ONE"]).await?;
+    rejoin(&old, &new, dir.path(), false).run().await?;
+    assert!(old.call::<bool>(&["EXISTS", "paid"]).await?);
+    assert_eq!(settings().await?, before);
+    Ok(())
+}
+
+#[tokio::test]
 async fn new_replica_is_not_handed_to_sentinels_that_may_still_see_a_master() -> Result<()> {
     let master = Redis::primary(RedisOptions::default()).await?;
     let replica = master.replica().await?;
@@ -103,6 +129,45 @@ async fn unrelated_data_is_saved_as_a_snapshot() -> Result<()> {
     assert_eq!(outputs["stranded"], "an unknown number of writes");
     let saved = String::from_utf8_lossy(&std::fs::read(&outputs["saved_to"])?).into_owned();
     assert!(saved.starts_with("REDIS") && saved.contains("order-1"), "{saved}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn every_type_is_saved_and_copied_exactly() -> Result<()> {
+    let large = "é\r\n\0".repeat(2 << 20);
+    let commands: [&[&str]; 9] = [
+        &["SET", "a key\r\n\0", &large],
+        &["SET", "expires", "1", "PXAT", "4102444800000"],
+        &["RPUSH", "list", "", "-9223372036854775808", "007"],
+        &["SADD", "set", "1", "2"],
+        &["ZADD", "sorted", "0.1", "a", "-inf", "b", "1.7976931348623157e308", "c"],
+        &["HSET", "hash", "", ""],
+        &["XADD", "stream", "1-18446744073709551615", "a", "b"],
+        &["PFADD", "count", "a", "b"],
+        &["SETBIT", "bits", "100000", "1"],
+    ];
+    let describe = async |server: &Redis| -> Result<Vec<(Vec<u8>, i64)>> {
+        let mut values = Vec::new();
+        for key in commands.map(|command| command[1]) {
+            values.push((server.call(&["DUMP", key]).await?, server.call(&["PEXPIRETIME", key]).await?));
+        }
+        Ok(values)
+    };
+    let (server, master) =
+        (Redis::primary(RedisOptions::default()).await?, Redis::primary(RedisOptions::default()).await?);
+    for command in commands {
+        tokio::try_join!(server.call::<()>(command), master.call::<()>(command))?;
+    }
+    server.call::<()>(&["RPUSH", "list", "stranded"]).await?;
+    let (stranded, dir) = (describe(&server).await?, scratch_dir("stranded")?);
+    let saved = outputs(&rejoin(&server, &master, dir.path(), false)).await?["saved_to"].clone();
+    assert!(describe(&server).await? == describe(&master).await?, "the copy differs");
+
+    let mut new = Redis::primary(RedisOptions::default()).await?;
+    let directory = new.call::<Vec<String>>(&["CONFIG", "GET", "dir"]).await?.remove(1);
+    std::fs::copy(saved, Path::new(&directory).join("dump.rdb"))?;
+    new.restart().await?;
+    assert!(describe(&new).await? == stranded, "the saved copy differs");
     Ok(())
 }
 
