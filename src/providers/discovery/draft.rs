@@ -66,6 +66,17 @@ pub struct Draft {
 }
 
 impl Draft {
+    /// True if anything was found from which a service would be declared.
+    #[doc(hidden)]
+    pub fn has_parts(&self) -> bool {
+        !self.parts.is_empty()
+    }
+
+    #[doc(hidden)]
+    pub fn has_database(&self) -> bool {
+        self.parts.iter().any(|part| part.key.starts_with("database."))
+    }
+
     /// Derives a unique plain name from `preferred`.
     fn unique_name(&mut self, preferred: &str) -> String {
         let words: Vec<&str> =

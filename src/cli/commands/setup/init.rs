@@ -177,8 +177,8 @@ fn prompt_for_args(mut args: InitArgs) -> Result<InitArgs, Failure> {
     Ok(args)
 }
 
-/// Discovers resources from all sources. A source that fails is reported and does not stop the others, unless it is a
-/// database that was named.
+/// Discovers resources from all sources. A source that fails is reported and does not stop the others, unless it may
+/// hold a service's database.
 async fn discover(args: &InitArgs, config: &Path) -> Result<(Draft, Option<DatabaseFiles>), Failure> {
     let (mut draft, clients) = (Draft::default(), Clients::new(&Default::default()));
     draft.rto = args.rto;
@@ -239,6 +239,16 @@ async fn discover(args: &InitArgs, config: &Path) -> Result<(Draft, Option<Datab
         results.push((source, Ok(files.pair().declare(&mut draft, &files.entries()))));
     }
     monitoring::declare_patroni(&mut draft, regions);
+    for (source, result) in &results {
+        // Many accounts have no cache, and no right to list one.
+        let may_hold_data = matches!(*source, "RDS" | "Aurora") || (*source == "ElastiCache" && !draft.has_database());
+        if let Err(failure) = result
+            && may_hold_data
+            && draft.has_parts()
+        {
+            return Err(unread_database(source, &failure.reason));
+        }
+    }
     draft.declare_services(regions, health, args.rpo);
     for (source, result) in results {
         match result {
