@@ -273,6 +273,8 @@ impl From<Facts> for ProbeFacts {
             missing: view.missing,
             to_replay: view.to_replay,
             replay_time: None,
+            instance: None,
+            announcement: None,
             ttl: None,
             replication_error: None,
             synchronous: view.synchronous,

@@ -96,7 +96,7 @@ fn act(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> PolicyDecis
     match admit(inputs, now, Request::new(Occasion::Outage, scenario)) {
         Ok(_) => PolicyDecision::Act,
         Err(NotAdmitted::Hold(reason)) => PolicyDecision::Hold(reason),
-        Err(NotAdmitted::AlertOnly | NotAdmitted::NotAuto) => PolicyDecision::Alert,
+        Err(NotAdmitted::AlertOnly | NotAdmitted::AlertOnlyFlag | NotAdmitted::NotAuto) => PolicyDecision::Alert,
     }
 }
 
@@ -123,7 +123,7 @@ fn ways_out(cx: GuardContext<'_>, id: &IncidentId, reason: &Hold) -> Advice {
             Advice(services.flat_map(|service| advise(inputs, now, service).0).collect())
         }
         None if admit(inputs, now, Request::new(Occasion::Command, scenario)).is_ok() => {
-            Advice(vec![Suggestion::FailOverAnyway { scenario: scenario.name.clone() }])
+            Advice(vec![Suggestion::FailOverAnyway { scenario: scenario.failover_name().into() }])
         }
         None => Advice::default(),
     };

@@ -1,6 +1,7 @@
 //! Applies maintenance windows to a scenario: an expected failure opens no incident and starts no run.
 
 use crate::decide::context::{DecideContext, Inputs};
+use crate::decide::placement::observe::shared_servers::stored_sharers;
 use crate::detect::voting::quorum_loss::Outage;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{Condition, ExpectedState, Hold, MaintenanceWindow, Now, ScenarioSettings, Subject, Truth};
@@ -59,7 +60,10 @@ pub(crate) fn blocking_window<'a>(inputs: Inputs<'a>, scenario: &ScenarioSetting
     let subjects = watched.into_iter().chain(&scenario.requires).flat_map(Condition::subjects);
     let probes = subjects.map(|subject| &subject.probe).chain(scenario.replication.iter().map(|pair| &pair.standby));
     let of_probes = probes.filter_map(|probe| maintenance.of_probe(probe));
-    let shares = |other| scenario.regions.is_some() && inputs.decider.units().is_same_group(&scenario.service, other);
+    let shares = |other| {
+        (scenario.regions.is_some() && inputs.decider.units().is_same_group(&scenario.service, other))
+            || stored_sharers(inputs.ledger, &scenario.service).any(|sharer| sharer == other)
+    };
     let of_unit = maintenance.windows().iter().filter(|window| window.scope.services.iter().any(shares));
     of_probes.chain(of_unit).chain(maintenance.of_service(&scenario.service)).max_by_key(|window| window.end)
 }

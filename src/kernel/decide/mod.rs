@@ -14,6 +14,7 @@ pub(crate) mod incident;
 pub(crate) mod location;
 pub(crate) mod maintenance;
 pub(crate) mod new_side;
+pub(crate) mod outage;
 pub(crate) mod outlook;
 pub(crate) mod placement;
 pub(crate) mod policy;

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::detect::flap::FlapState;
 use crate::detect::local_failover::LocalFailoverReport;
+use crate::detect::replication::earlier_lag::EarlierLag;
 use crate::detect::replication::log_history::LogHistory;
 use crate::detect::replication::positions::Positions;
 use crate::detect::replication::replica_position::ReplicaPosition;
@@ -146,6 +147,12 @@ pub(crate) struct Detector {
     /// Primary only: the period in which an earlier process saw it down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) earlier_downtime: Option<Box<Range<MonoTime>>>,
+    /// The last time at which another server process answered than before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) restarted_at: Option<MonoTime>,
+    /// Replica only: its lag as the journal has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) earlier_lag: Option<Box<EarlierLag>>,
     /// Primary only: true if it refused writes already before the restart that has left it held.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) was_fenced_before_hold: bool,
@@ -209,6 +216,8 @@ impl Detector {
             streamed_at: None,
             setback: None,
             earlier_downtime: None,
+            earlier_lag: None,
+            restarted_at: None,
             was_fenced_before_hold: false,
             follower: None,
             source: None,
@@ -484,6 +493,9 @@ impl Detector {
         } else if let Some(setback) = self.facts.as_ref().and_then(|before| Setback::between(before, &facts, started)) {
             self.setback = Some(Box::new(setback));
         }
+        if self.instance().zip(facts.instance.as_deref()).is_some_and(|(before, now)| before != now) {
+            self.restarted_at = Some(started);
+        }
         self.cluster = facts.identity().map(str::to_owned).or(self.cluster.take());
         if facts.role == Some(Role::Replica) {
             self.replica_at = Some(started);
@@ -495,6 +507,11 @@ impl Detector {
         }
         self.facts_at = Some(started);
         self.facts = Some(facts);
+    }
+
+    /// Returns the identity of the server process that answered last.
+    pub(crate) fn instance(&self) -> Option<&str> {
+        self.facts.as_ref()?.instance.as_deref()
     }
 
     /// Returns true while failures have not yet reached `fall`, or successes have not yet reached `rise`.

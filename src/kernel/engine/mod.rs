@@ -15,6 +15,7 @@ mod hanging_commits;
 pub(crate) mod observe;
 mod probe_down;
 pub mod recording;
+mod shared_limits;
 #[doc(hidden)]
 pub mod summaries;
 pub(crate) mod views;
@@ -26,6 +27,7 @@ use crate::decide::decider::Decider;
 use crate::decide::decision::restore_notified_reasons;
 use crate::decide::regions::edited::reset_edited_roles;
 use crate::decide::replication::evidence::{renew_replication, restore_replication};
+use crate::decide::replication::lagging::record_lagging_standbys;
 use crate::decide::replication::role_sync::sync_roles;
 use crate::detect::monitor::Monitor;
 use crate::detect::voting::quorum::PeerVote;
@@ -33,6 +35,7 @@ use crate::engine::cluster::follower::{not_leading, on_store_status, replicate};
 use crate::engine::cluster::standalone::authorize_standalone;
 use crate::engine::cluster::visibility::Visibility;
 use crate::engine::dependencies::{Dependencies, Scope};
+use crate::engine::shared_limits::{SharedLimits, sharing_groups};
 use crate::event::buffer::Effects;
 use crate::event::permissions::Caller;
 use crate::event::{EngineEffect, EngineEvent, OperatorCommand};
@@ -43,6 +46,7 @@ use crate::model::{JournalEntry, JournalFormat, JournalRecord, MonoTime, Now, Se
 use crate::notify::context::{Emitter, NotifyContext};
 use crate::notify::notifier::Notifier;
 use crate::plan::Units;
+use crate::plan::units::apply_strictest;
 use crate::run::context::RunContext;
 use crate::run::drills::schedule::report_missed_drills;
 use crate::run::drive::on_outcome;
@@ -55,6 +59,7 @@ use crate::wording::views::RecordText;
 #[derive(Debug)]
 pub struct Engine {
     settings: Arc<Settings>,
+    shared_limits: Option<SharedLimits>,
     monitor: Monitor,
     journal: Journal,
     status: DaemonStatus,
@@ -73,6 +78,8 @@ pub struct Engine {
     dirty: Scope,
     dependencies: Dependencies,
     scenario_evaluations: u64,
+    /// The last time at which the databases' lags and identities were compared with the journal.
+    databases_visited_at: Option<MonoTime>,
     wake: Option<MonoTime>,
 }
 
@@ -105,11 +112,14 @@ impl Engine {
             is_pending: false,
             dirty: Scope::All,
             scenario_evaluations: 0,
+            databases_visited_at: None,
+            shared_limits: None,
             wake: Some(now.mono),
         };
         sync_roles(&mut engine.decide_context());
         restore_replication(&mut engine.decide_context(), now);
         engine.index_resources();
+        engine.apply_shared_limits();
         engine
     }
 
@@ -118,6 +128,19 @@ impl Engine {
         self.decider.set_record_ttl(facts.record_ttl);
         self.runs.set_facts(facts);
         self.index_resources();
+        self.apply_shared_limits();
+    }
+
+    /// Makes each planned move that the engine starts by itself wait for the answer to [`EngineEffect::CheckMove`].
+    #[doc(hidden)]
+    pub fn check_planned_moves(&mut self) {
+        self.runs.checks_moves = true;
+    }
+
+    /// Records that the settings are in mode `alert-only` because of the daemon's flag.
+    #[doc(hidden)]
+    pub fn set_alert_only_flag(&mut self, is_set: bool) {
+        self.status.has_alert_only_flag = is_set;
     }
 
     /// Recomputes which changes require several approvers and which services share a database, from the settings and
@@ -255,6 +278,10 @@ impl Engine {
             EngineEvent::QueuedCommand { by, role, command } => {
                 self.dispatch_event(now, EngineEvent::QueuedOperatorCommand { by, role, command: command.into() })
             }
+            EngineEvent::MoveChecked { service, obstacles } => {
+                self.runs.waiting.record_result(now, &service, obstacles);
+                true
+            }
             EngineEvent::Stalled { by } => {
                 self.tilt(now, by);
                 true
@@ -274,10 +301,12 @@ impl Engine {
             EngineEvent::Ending => {
                 self.status.begin_shutdown();
                 renew_replication(&mut self.decide_context(), now);
+                record_lagging_standbys(&mut self.decide_context(), now);
                 true
             }
             EngineEvent::Leads { term } => {
                 self.become_leader(now, term);
+                self.apply_shared_limits();
                 reset_edited_roles(&mut self.decide_context(), now);
                 true
             }
@@ -356,6 +385,25 @@ impl Engine {
     }
 
     fn reload(&mut self, settings: Settings) {
+        self.shared_limits = None;
+        self.replace_settings(settings);
+        self.apply_shared_limits();
+    }
+
+    /// Makes the settings follow the journal's list of shared servers.
+    fn apply_shared_limits(&mut self) {
+        let groups = sharing_groups(self.journal.ledger(), self.decider.units());
+        if self.shared_limits.as_ref().map_or(groups.is_empty(), |applied| applied.groups == groups) {
+            return;
+        }
+        let configured = self.shared_limits.take().map_or_else(|| Arc::clone(&self.settings), |old| old.configured);
+        let mut settings = Settings::clone(&configured);
+        apply_strictest(&mut settings, |service| groups.get(service).copied());
+        self.replace_settings(settings);
+        self.shared_limits = (!groups.is_empty()).then_some(SharedLimits { configured, groups });
+    }
+
+    fn replace_settings(&mut self, settings: Settings) {
         let old = std::mem::replace(&mut self.settings, Arc::new(settings));
         self.monitor.reconfigure(Arc::clone(&self.settings));
         self.dependencies = Dependencies::new(&self.settings, &self.monitor);

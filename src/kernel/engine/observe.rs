@@ -2,6 +2,8 @@
 
 use std::collections::HashSet;
 
+use crate::decide::placement::observe::shared_servers::record_shared_servers;
+use crate::decide::replication::lagging::record_lagging_standbys;
 use crate::detect::detector::Change;
 use crate::detect::voting::quorum::PeerVote;
 use crate::detect::window::Sample;
@@ -19,6 +21,9 @@ use crate::wording::DaemonFact;
 
 /// Maximum time between the end of a stall and its report.
 const STALL_DETECTION_DELAY: std::time::Duration = std::time::Duration::from_secs(2);
+
+/// A growing lag and a server's identity change no verdict, so the databases are visited at this interval.
+const VISIT_INTERVAL: std::time::Duration = std::time::Duration::from_secs(5);
 
 impl Engine {
     /// True if the target of `probe` last reported this symptom.
@@ -41,6 +46,12 @@ impl Engine {
         let changed = self.apply_observation(index, started, observation);
         self.monitor.record_arrival(index, now.mono);
         track_hanging_commits(&mut self.decide_context(), now, index);
+        if self.databases_visited_at.is_none_or(|at| now.mono.since(at) >= VISIT_INTERVAL) {
+            self.databases_visited_at = Some(now.mono);
+            record_lagging_standbys(&mut self.decide_context(), now);
+            record_shared_servers(&mut self.decide_context(), now);
+            self.apply_shared_limits();
+        }
         self.feed_windows(now, index, started, sample) || changed
     }
 

@@ -2,8 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::OperatorCommand;
 use super::reply::{Answer, Refusal};
-use crate::model::{CallId, JournalRecord, Notice, ProbeName, StepCall, StepDownReason, VantageId};
+use crate::model::{CallId, JournalRecord, Notice, ProbeName, ServiceName, StepCall, StepDownReason, VantageId};
 
 /// Work for the engine's caller, to be done in order. An external change or a notification must not start until the
 /// preceding effects are done; [`EngineEffect::Journal`] is done when the records are on disk (S2). Read-only effects may
@@ -36,6 +37,9 @@ pub enum EngineEffect {
         /// The reason for stepping down.
         why: StepDownReason,
     },
+    /// Check that the move which this command would start could finish, and answer with
+    /// [`crate::EngineEvent::MoveChecked`]. Only sent after [`crate::Engine::check_planned_moves`].
+    CheckMove { service: ServiceName, command: Box<OperatorCommand> },
     /// The reply to the operator whose command caused this event.
     Reply(Result<Answer, Refusal>),
 }

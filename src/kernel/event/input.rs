@@ -8,7 +8,7 @@ use super::{Command, OperatorCommand};
 use crate::model::access::Role;
 use crate::model::{
     Blocker, CallId, CallOutcome, Cause, FailureDomain, Health, JournalRecord, MonoTime, ProbeName, ProbeObservation,
-    Settings, Term, VantageId,
+    ServiceName, Settings, Term, VantageId,
 };
 
 /// An input to the engine.
@@ -84,6 +84,12 @@ pub enum EngineEvent {
         /// The operator's role.
         role: Role,
         command: OperatorCommand,
+    },
+    /// The answer to [`crate::EngineEffect::CheckMove`].
+    MoveChecked {
+        service: ServiceName,
+        /// The steps at which the move would fail, each with its reason.
+        obstacles: Vec<String>,
     },
     /// The event loop stalled, or the wall clock jumped relative to the monotonic clock.
     Stalled {

@@ -30,7 +30,7 @@ pub mod token;
 pub use detection::ballot::{Ballot, BallotRequest, BallotVote};
 pub use detection::condition::{Condition, ExpectedState, Subject, Truth, Weighted};
 pub use detection::extent::{Choice, Extent, Preference, Reach};
-pub use detection::facts::{Facts, Follower, Fork, Lag, Measurement, OffsetUnit, ProbeFacts, Role};
+pub use detection::facts::{Announcement, Facts, Follower, Fork, Lag, Measurement, OffsetUnit, ProbeFacts, Role};
 #[allow(deprecated, reason = "the released path")]
 pub use detection::health::Observation;
 pub use detection::health::{Cause, CauseKind, Health, Meaning, ProbeObservation};

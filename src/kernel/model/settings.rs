@@ -97,6 +97,15 @@ pub(crate) fn is_generated(name: &ScenarioName, service: &ServiceName, from: &Re
 }
 
 impl ScenarioSettings {
+    /// Returns the argument of `failoverd failover` that runs this scenario. That of a declared service names the target
+    /// region, so that the command is harmless once the service runs there.
+    pub(crate) fn failover_name(&self) -> String {
+        match self.declared_direction() {
+            Some(pair) => format!("{}@{}", self.service, pair.to),
+            None => self.name.to_string(),
+        }
+    }
+
     /// Returns its direction if a declared service has generated it.
     pub(crate) fn declared_direction(&self) -> Option<&RegionPair> {
         self.regions.as_deref().filter(|pair| is_generated(&self.name, &self.service, &pair.from, &pair.to))

@@ -14,7 +14,7 @@ mod region;
 pub(crate) mod router_check;
 pub(crate) mod service_index;
 mod step_graph;
-mod units;
+pub(crate) mod units;
 
 pub use application::is_pilot_light;
 pub use correlation::{correlation_budget, correlation_budgets};

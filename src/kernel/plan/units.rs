@@ -28,6 +28,34 @@ struct Member {
     has_own_server: bool,
 }
 
+/// See [`Units::apply_strictest`]. `group_of` numbers the groups.
+pub(crate) fn apply_strictest(
+    settings: &mut Settings,
+    group_of: impl Fn(&ServiceName) -> Option<usize>,
+) -> BTreeSet<ServiceName> {
+    let mut groups: BTreeMap<usize, Vec<_>> = BTreeMap::new();
+    for scenario in settings.scenarios.iter_mut().filter(|scenario| scenario.regions.is_some()) {
+        if let Some(group) = group_of(&scenario.service) {
+            groups.entry(group).or_default().push(scenario);
+        }
+    }
+    let mut changed = BTreeSet::new();
+    for scenarios in groups.into_values() {
+        let Some(mode) = scenarios.iter().map(|scenario| scenario.mode).max() else { continue };
+        let rpo = scenarios.iter().filter_map(|scenario| scenario.rpo).min();
+        let approvals = scenarios.iter().map(|scenario| scenario.approvals).fold(1, u32::max);
+        let holds = scenarios.iter().any(|scenario| scenario.on_no_answer == OnNoAnswer::Hold);
+        let strictest = (mode, rpo, approvals, if holds { OnNoAnswer::Hold } else { OnNoAnswer::Failover });
+        for scenario in scenarios {
+            if (scenario.mode, scenario.rpo, scenario.approvals, scenario.on_no_answer) != strictest {
+                (scenario.mode, scenario.rpo, scenario.approvals, scenario.on_no_answer) = strictest;
+                changed.insert(scenario.service.clone());
+            }
+        }
+    }
+    changed
+}
+
 impl Units {
     /// Finds the groups. `touches` returns the resources that an action changes.
     pub fn new(settings: &Settings, touches: &dyn Fn(&ActionSpec, &[Parameter]) -> BTreeSet<Touch>) -> Self {
@@ -110,27 +138,7 @@ impl Units {
     /// Gives the scenarios of each group its strictest mode, RPO, `approvals` and `on_no_answer`. Returns the services
     /// whose settings have changed.
     pub fn apply_strictest(&self, settings: &mut Settings) -> BTreeSet<ServiceName> {
-        let mut groups: BTreeMap<usize, Vec<_>> = BTreeMap::new();
-        for scenario in settings.scenarios.iter_mut().filter(|scenario| scenario.regions.is_some()) {
-            if let Some(member) = self.members.get(&scenario.service) {
-                groups.entry(member.group).or_default().push(scenario);
-            }
-        }
-        let mut changed = BTreeSet::new();
-        for scenarios in groups.into_values() {
-            let Some(mode) = scenarios.iter().map(|scenario| scenario.mode).max() else { continue };
-            let rpo = scenarios.iter().filter_map(|scenario| scenario.rpo).min();
-            let approvals = scenarios.iter().map(|scenario| scenario.approvals).fold(1, u32::max);
-            let holds = scenarios.iter().any(|scenario| scenario.on_no_answer == OnNoAnswer::Hold);
-            let strictest = (mode, rpo, approvals, if holds { OnNoAnswer::Hold } else { OnNoAnswer::Failover });
-            for scenario in scenarios {
-                if (scenario.mode, scenario.rpo, scenario.approvals, scenario.on_no_answer) != strictest {
-                    (scenario.mode, scenario.rpo, scenario.approvals, scenario.on_no_answer) = strictest;
-                    changed.insert(scenario.service.clone());
-                }
-            }
-        }
-        changed
+        apply_strictest(settings, |service| self.members.get(service).map(|member| member.group))
     }
 
     /// Returns the group of a service, including itself, or nothing if it shares nothing.

@@ -8,6 +8,7 @@ pub mod drills;
 pub(crate) mod drive;
 pub(crate) mod finish;
 pub(crate) mod guards;
+pub(crate) mod move_check;
 mod overdue;
 pub(crate) mod pace;
 pub mod parameters;

@@ -19,6 +19,7 @@ use crate::run::state::drill_schedule::DrillScheduler;
 use crate::run::state::driver::Driver;
 use crate::run::state::driver_index::DriverIndex;
 use crate::run::state::shared::SharedStep;
+use crate::run::state::waiting::WaitingMoves;
 
 /// The next announcement or start of a scheduled switchover. It is derived from the settings and the journal.
 #[derive(Clone, Copy, Debug)]
@@ -51,6 +52,9 @@ pub(crate) struct Runs {
     pub(super) resizes_seen_at: u64,
     /// Metadata about action kinds.
     pub(super) facts: ActionFacts,
+    /// True if the engine's caller checks the planned moves.
+    pub(crate) checks_moves: bool,
+    pub(crate) waiting: WaitingMoves,
     /// The changes that require several approvers.
     approvals: ApprovalRequirements,
 }
@@ -71,6 +75,8 @@ impl Runs {
             next_resize: None,
             resizes_seen_at: 0,
             facts: ActionFacts::default(),
+            checks_moves: false,
+            waiting: WaitingMoves::default(),
             approvals: ApprovalRequirements::default(),
         }
     }
@@ -78,7 +84,8 @@ impl Runs {
     /// Returns the times at which a timer expires.
     pub(crate) fn wakeups(&self) -> impl Iterator<Item = MonoTime> {
         let switchover = if let NextSwitchover::At(_, wake) = self.next_switchover { Some(wake) } else { None };
-        let starts = [self.drill_schedule.wake, self.drill_schedule.plan_wake, switchover, self.next_resize];
+        let starts =
+            [self.drill_schedule.wake, self.drill_schedule.plan_wake, switchover, self.next_resize, self.waiting.wake];
         self.drivers.iter().filter_map(Driver::earliest_wake).chain(starts.into_iter().flatten())
     }
 
@@ -138,6 +145,7 @@ impl Runs {
     /// Stops driving all runs, because this member no longer leads.
     pub(crate) fn reset(&mut self, now: WallTime) {
         self.drivers.clear();
+        self.waiting = WaitingMoves::default();
         self.invalidate_index();
         self.next_switchover = NextSwitchover::Unknown;
         self.restart_drill_schedule(now);

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::headline::{join, optional};
+use crate::model::time::format_span;
 use crate::model::{Cause, FailureDomain, Inconclusive, ProbeName};
 
 /// Why a standby's position says nothing about the writes that it lacks. Each sentence calls the standby "it".
@@ -18,6 +19,22 @@ pub(crate) enum HistoryMismatch {
     PrimaryReplaced,
     RestoredFromDump,
     DetachedAtUnknownTime,
+}
+
+/// The bounds of a lag that cannot be measured.
+pub(crate) struct MissingWrites {
+    pub(crate) at_least: std::time::Duration,
+    pub(crate) up_to: Option<std::time::Duration>,
+}
+
+impl fmt::Display for MissingWrites {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "it lacks at least {} of writes", format_span(self.at_least))?;
+        match self.up_to.filter(|up_to| *up_to > self.at_least) {
+            Some(up_to) => write!(f, ", and up to {}", format_span(up_to)),
+            None => Ok(()),
+        }
+    }
 }
 
 impl fmt::Display for HistoryMismatch {

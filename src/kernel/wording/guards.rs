@@ -9,6 +9,8 @@ use crate::model::{Hold, MaintenanceWindow, ProbeName, RegionName, RunId, Servic
 pub(crate) enum NotAdmitted {
     #[error("alert-only: `failoverd mode approve` first, or change the mode in the configuration")]
     AlertOnly,
+    #[error("the daemon was started with --alert-only: restart it without that flag first")]
+    AlertOnlyFlag,
     #[error("the mode is not auto")]
     NotAuto,
     #[error("{0}")]

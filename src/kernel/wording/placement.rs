@@ -85,6 +85,8 @@ pub(crate) enum SwitchoverObstacle<'a> {
     SharerElsewhere { other: ServiceName, active: RegionName },
     #[error("{0}")]
     Record(ForeignRecord),
+    #[error("it would fail at {}", .0.join("; "))]
+    WouldFail(Vec<String>),
     #[error("{0}")]
     Standby(StandbyFact<'a>),
     #[error("it waits for {0}, which did not move to {1}")]

@@ -18,6 +18,10 @@ pub(crate) enum ServiceFact<'a> {
         is_state_old: bool,
         old_side: OldSide,
     },
+    MovedBySentinel {
+        from: &'a RegionName,
+        to: &'a RegionName,
+    },
     Confirmed {
         region: &'a RegionName,
     },
@@ -56,6 +60,15 @@ pub(crate) enum ServiceFact<'a> {
     },
     SwitchoverMissed {
         due: WallTime,
+    },
+    WritesErased {
+        region: &'a RegionName,
+    },
+    SignalRefused {
+        reason: &'a str,
+    },
+    FailbackPostponed {
+        obstacles: &'a [String],
     },
     QueuedMoveCancelled {
         by: &'a str,
@@ -181,6 +194,9 @@ impl ServiceFact<'_> {
                     OldSide::Rejoins => moved,
                 }
             }
+            Self::MovedBySentinel { from, to } => {
+                format!("{service} was moved from {from} to {to} by Sentinel; {to} is now its active region")
+            }
             Self::Confirmed { region } => {
                 format!("{service}: the state was older than the servers, which confirm that it runs in {region}")
             }
@@ -214,6 +230,14 @@ impl ServiceFact<'_> {
             }
             Self::SwitchoverMissed { due } => {
                 format!("{service}: the switchover that was due at {} was missed", format_dated(due))
+            }
+            Self::WritesErased { region } => format!(
+                "{service}: the writes of the former master in {region} could not be saved, and Sentinel overwrites it; any that \
+                 it had not replicated are lost"
+            ),
+            Self::SignalRefused { reason } => format!("{service}: SIGUSR1 was refused: {reason}"),
+            Self::FailbackPostponed { obstacles } => {
+                format!("{service} is not failed back yet: it would fail at {}", obstacles.join("; "))
             }
             Self::QueuedMoveCancelled { by, reason } => {
                 format!("{service}: the move that {by} ordered has not started: {reason}")

@@ -166,6 +166,7 @@ impl World<'_> {
             }
             Software::Mysql | Software::Undeclared => {}
         }
+        facts.instance = Some(format!("{server:?}-{}", own.restarts));
         if own.software == Software::Sentinel {
             facts.set(Symptom::PromotionIsFinal);
         }

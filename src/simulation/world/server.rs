@@ -77,6 +77,8 @@ pub(in crate::simulation) struct Server {
     pub(in crate::simulation) access: Access,
     /// The number of times that it has closed all connections.
     pub(super) disconnects: u32,
+    /// The number of its restarts.
+    pub(super) restarts: u32,
     pub(in crate::simulation) has_clients: bool,
     pub(in crate::simulation) has_testers: bool,
 
@@ -127,6 +129,7 @@ impl Server {
     pub(super) fn restart(&mut self) {
         self.is_down = false;
         self.disconnects += 1;
+        self.restarts += 1;
         self.access = match (self.software, self.access) {
             _ if self.source.is_some() => Access::ReadOnly,
             // MariaDB forgets a fence.

@@ -166,6 +166,7 @@ pub(crate) fn admit(inputs: Inputs<'_>, now: Now, request: Request<'_>) -> Resul
         let hold = match check {
             Check::Idle => idle_hold(cx, request.despite),
             _ if is_caused(Harm::AdmitsEverything) => None,
+            Check::Acts if inputs.status.has_alert_only_flag => return Err(NotAdmitted::AlertOnlyFlag),
             Check::Acts if mode == Mode::AlertOnly => return Err(NotAdmitted::AlertOnly),
             Check::Auto if mode != Mode::Auto => return Err(NotAdmitted::NotAuto),
             Check::Acts | Check::Auto => None,

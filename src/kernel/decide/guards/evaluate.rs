@@ -183,7 +183,7 @@ fn denial_guard(cx: GuardContext<'_>) -> Guard {
 /// Returns a blocking guard in standalone mode. Otherwise the guard is not listed.
 pub(crate) fn standalone_guard(cx: GuardContext<'_>) -> Option<Guard> {
     cx.inputs.status.is_standalone().then(|| {
-        let inactivity = Inactivity::Standalone { label: cx.scenario.label() };
+        let inactivity = Inactivity::Standalone { label: &cx.scenario.failover_name() };
         Guard::new(GuardName::Cluster, Some(inactivity.into()))
     })
 }

@@ -98,9 +98,19 @@ pub(crate) fn data_loss_hold(
     match predicted {
         Ok(Some((predicted, probe))) if predicted > max_loss => Some(Hold::LagAboveRpo { probe, predicted, rpo }),
         Ok(_) => None,
-        // An operator who accepts a loss while the loss is unknown has accepted any loss. One who was shown a
-        // number has not.
-        Err(_) if allowed.is_some_and(|(_, shown)| shown == LossShown::Unknown) => None,
+        // An operator who accepts a loss while the loss is unknown has accepted any loss, except what is known to be
+        // missing. One who was shown a number has not.
+        Err(_) if allowed.is_some_and(|(_, shown)| shown == LossShown::Unknown) => {
+            scenario.replication.iter().find_map(|pair| match monitor.pair_loss(scenario, pair, now) {
+                Ok(loss) if loss > max_loss.get() => {
+                    Some(Hold::LagAboveRpo { probe: pair.standby.clone(), predicted: HumanDuration(loss), rpo })
+                }
+                Err(unknown @ UnknownLoss::BeyondRpo { gap, .. }) if gap.at_least > max_loss.get() => {
+                    Some(unknown.into())
+                }
+                _ => None,
+            })
+        }
         Err(error) => Some(error.into()),
     }
 }

@@ -22,6 +22,7 @@ use crate::decide::policy::effective_mode;
 use crate::decide::regions::source::check_source;
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
 use crate::decide::replication::replica_veto::replica_veto;
+use crate::detect::replication::known_gap::allowance_for_gap;
 use crate::event::Command;
 use crate::journal::state::run::RunLedger;
 use crate::model::time_format::{allowance_for, with_growth};
@@ -175,10 +176,7 @@ pub(crate) fn conflict_report(
     let fact = match conflict {
         Conflict::OtherDaemon => ConflictFact::OtherDaemon {
             daemon: other_daemon(inputs.ledger, service).unwrap_or_default().to_owned(),
-            label: match assessment.ruling.target.filter(|_| assessment.directions.len() > 1) {
-                Some(target) => format!("{service}@{}", assessment.name(target)),
-                None => assessment.direction(region).scenario.label().to_owned(),
-            },
+            label: assessment.direction(assessment.ruling.target.unwrap_or(ACTIVE)).scenario.failover_name(),
             second_primary: member
                 .others()
                 .find(|id| member[*id].database.takes_writes() && member[ACTIVE].database.takes_writes())
@@ -502,7 +500,9 @@ fn allowance(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, region: 
             Some(allowance_for(with_growth(predicted.get())))
         }
         Some(Hold::LagAboveRpo { predicted, .. }) => Some(allowance_for(predicted.get())),
-        Some(_) => Some(open_ended(Amount::Unknown)),
+        Some(_) => Some(open_ended(
+            allowance_for_gap(inputs.monitor, scenario, now.mono).map_or(Amount::Unknown, Amount::UpTo),
+        )),
         // A detached copy falls further behind with every write.
         None if takes_writes && member[region].replication == Replication::None => Some(open_ended(Amount::Unknown)),
         None => loss_near_rpo(inputs, now, scenario).map(|loss| allowance_for(with_growth(loss.get()))),

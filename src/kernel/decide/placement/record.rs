@@ -85,6 +85,12 @@ fn found_elsewhere(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) ->
         .filter(|_| is_new && Observed::new(inputs, now, first).has_source_never_answered())
 }
 
+/// True if Sentinel has made this region's server the master.
+fn is_announced(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, region: RegionId) -> bool {
+    let names = Observed::new(inputs, now, assessment.direction(ACTIVE)).names();
+    names.announced_region() == Some(assessment.name(region))
+}
+
 /// Adopts or reports what differs from the journal, once it has lasted.
 pub(crate) fn record_findings(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, duties: &Duties) {
     let first = assessment.direction(ACTIVE);
@@ -96,6 +102,8 @@ pub(crate) fn record_findings(cx: &mut DecideContext<'_>, now: Now, assessment: 
         Finding::Resolved => Duration::ZERO,
         // Any wait would page that it is down.
         Finding::Moved(_) if found_elsewhere(cx.inputs(), now, assessment).is_some() => Duration::ZERO,
+        // Sentinel erases the old master seconds after its return. Only a region that was left is fenced and saved.
+        Finding::Moved(region) if is_announced(cx.inputs(), now, assessment, region) => Duration::ZERO,
         Finding::Moved(_) if first.scenario.replication.is_empty() => MIN_DURATION,
         // The service is not watched where it runs until this is adopted.
         Finding::Moved(_) | Finding::Confirmed => first.scenario.confirm_for.get().min(MIN_DURATION),
@@ -157,8 +165,13 @@ fn record(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, fin
         Finding::Moved(region) => {
             let (roles, old_side) = adopt(cx, now, assessment, region);
             let to = assessment.name(region);
-            let subject = ServiceFact::MovedByOthers { from, to, is_state_old: was_old, old_side }.of(service.as_str());
-            (Importance::Page, None, subject, roles)
+            let is_by_sentinel = !was_old && is_announced(cx.inputs(), now, assessment, region);
+            let fact = match is_by_sentinel {
+                true => ServiceFact::MovedBySentinel { from, to },
+                false => ServiceFact::MovedByOthers { from, to, is_state_old: was_old, old_side },
+            };
+            // That is Sentinel's job. What it costs pages when the old master returns.
+            (if is_by_sentinel { Importance::Info } else { Importance::Page }, None, fact.of(service.as_str()), roles)
         }
         Finding::Confirmed => (
             Importance::Info,
@@ -238,8 +251,10 @@ fn adopt(
     // The old region may be healthy and still have clients, as in a switchover.
     compare_after_move(cx, now, direction, direction.pair.switchover.as_ref().or(direction.scenario.plan.as_ref()));
     let mut roles = roles_after_move(cx.inputs(), now, direction, None, &[]);
+    // Sentinel overwrites the old side whatever an operator says.
+    let can_be_kept = !is_announced(cx.inputs(), now, assessment, region) || direction.scenario.replication.len() > 1;
     match roles.pending.get_mut(from) {
-        Some(pending) if assessment.member[region].lacks > Writes::WithinRpo => {
+        Some(pending) if can_be_kept && assessment.member[region].lacks > Writes::WithinRpo => {
             pending.consent = Consent::Refused;
             (
                 roles,

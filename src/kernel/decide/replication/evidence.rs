@@ -10,6 +10,7 @@ use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::regions::stored::Direction;
 use crate::detect::detector::Detector;
 use crate::detect::monitor::Monitor;
+use crate::detect::replication::known_gap::restore_gap;
 use crate::journal::state::incident::Incident;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::response::service_roles::FirstFailure;
@@ -130,6 +131,11 @@ pub(crate) fn renew_replication(cx: &mut DecideContext<'_>, now: Now) {
 /// Under synchronous commit, the standby has every acknowledged write.
 pub(crate) fn restore_replication(cx: &mut DecideContext<'_>, now: Now) {
     let settings = cx.settings;
+    let ledger = cx.journal.ledger();
+    let of_incidents = ledger.open_incidents().flat_map(|incident| &incident.replication);
+    for evidence in of_incidents.chain(ledger.roles.values().flat_map(|roles| &roles.lagging)) {
+        restore_gap(cx.monitor, now, evidence);
+    }
     for scenario in &settings.scenarios {
         let incident = cx.journal.ledger().open_incident(&scenario.name);
         let Some(incident) = incident.filter(|incident| is_recent(now, recorded_at(incident))) else { continue };

@@ -1,6 +1,7 @@
 //! Database replication: roles, recorded evidence, measured data loss, and split brain.
 
 pub(crate) mod evidence;
+pub(crate) mod lagging;
 pub(crate) mod loss;
 pub(crate) mod replica_veto;
 pub(crate) mod returned;

@@ -7,24 +7,30 @@ use crate::model::{ExpectedState, Now, ProbeName, ReplicationEvidence, ScenarioS
 impl Monitor {
     /// Returns the current evidence for each pair.
     pub(crate) fn replication_evidence(&self, scenario: &ScenarioSettings, now: Now) -> Vec<ReplicationEvidence> {
-        let pair_evidence = |pair: &crate::model::ReplicationPair| {
-            let writes = self.last_writes(scenario, pair, now.mono);
-            let standby = self.index.get(&pair.standby).map(|index| &self.detectors[*index])?;
-            let lag = self.measured_lag(scenario, pair, writes).ok();
-            let end = self.primary_of(scenario, pair).and_then(|primary| primary.log_history.newest());
-            Some(ReplicationEvidence {
-                standby: pair.standby.clone(),
-                lag: lag.map(|(at, lag)| (now.wall_of(at), lag)),
-                primary_up: writes.trusted_until.map(|at| now.wall_of(at)),
-                down_since: writes.ended_at.map(|at| now.wall_of(at)),
-                // While a primary still accepts writes, it is unknown whether its last commit will be synchronous.
-                synchronous: writes.ended_at.is_some() && self.is_synchronous(scenario, pair, writes, now.mono),
-                written: end.map(|(at, offset)| (now.wall_of(at), offset)),
-                received: standby.received.as_ref().map(|received| (now.wall_of(received.at), received.offset)),
-                source: standby.source.clone(),
-            })
-        };
-        scenario.replication.iter().filter_map(pair_evidence).collect()
+        scenario.replication.iter().filter_map(|pair| self.pair_evidence(scenario, pair, now)).collect()
+    }
+
+    pub(crate) fn pair_evidence(
+        &self,
+        scenario: &ScenarioSettings,
+        pair: &crate::model::ReplicationPair,
+        now: Now,
+    ) -> Option<ReplicationEvidence> {
+        let writes = self.last_writes(scenario, pair, now.mono);
+        let standby = self.index.get(&pair.standby).map(|index| &self.detectors[*index])?;
+        let lag = self.measured_lag(scenario, pair, writes).ok();
+        let end = self.primary_of(scenario, pair).and_then(|primary| primary.log_history.newest());
+        Some(ReplicationEvidence {
+            standby: pair.standby.clone(),
+            lag: lag.map(|(at, lag)| (now.wall_of(at), lag)),
+            primary_up: writes.trusted_until.map(|at| now.wall_of(at)),
+            down_since: writes.ended_at.map(|at| now.wall_of(at)),
+            // While a primary still accepts writes, it is unknown whether its last commit will be synchronous.
+            synchronous: writes.ended_at.is_some() && self.is_synchronous(scenario, pair, writes, now.mono),
+            written: end.map(|(at, offset)| (now.wall_of(at), offset)),
+            received: standby.received.as_ref().map(|received| (now.wall_of(received.at), received.offset)),
+            source: standby.source.clone(),
+        })
     }
 
     /// Retains each standby's lag from the time that its primary failed.

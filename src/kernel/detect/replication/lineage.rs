@@ -4,16 +4,19 @@
 //! promoted separately both have a timeline 2.
 
 use crate::detect::detector::Detector;
+use crate::detect::replication::earlier_lag::KnownGap;
 use crate::detect::replication::setback::{SetbackKind, continues};
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{Hold, OffsetUnit, ProbeName, Role, Symptom, Writes};
-use crate::wording::detection::HistoryMismatch;
+use crate::wording::detection::{HistoryMismatch, MissingWrites};
 
 /// The reason that the data loss cannot be predicted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum UnknownLoss {
     /// The standby's lag was never measured, or not since the daemon started.
     NotMeasured(ProbeName),
+    /// The same, but the standby is known to lack more than the RPO.
+    BeyondRpo { standby: ProbeName, gap: KnownGap },
     /// The logs have diverged, so positions are not comparable.
     OtherHistory { standby: ProbeName, why: HistoryMismatch },
     /// The standby has lost all its data.
@@ -26,6 +29,9 @@ impl From<UnknownLoss> for Hold {
     fn from(unknown: UnknownLoss) -> Self {
         match unknown {
             UnknownLoss::NotMeasured(probe) => Self::LagUnknown { probe, why: String::new() },
+            UnknownLoss::BeyondRpo { standby, gap: KnownGap { at_least, up_to } } => {
+                Self::LagUnknown { probe: standby, why: MissingWrites { at_least, up_to }.to_string() }
+            }
             UnknownLoss::OtherHistory { standby, why } => Self::LagUnknown { probe: standby, why: why.to_string() },
             UnknownLoss::Emptied { standby } => {
                 Self::LagUnknown { probe: standby, why: HistoryMismatch::Emptied.to_string() }

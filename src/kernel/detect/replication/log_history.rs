@@ -5,6 +5,7 @@
 //! lag that they report or how long a link has been silent.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -134,6 +135,12 @@ impl LogHistory {
                 .find_map(|(from, to)| time_to_write(amount, from?, to?));
         let gap = before.map(|before| next.first.since(before.last));
         Some(gap.into_iter().chain(usual).min()?.saturating_add(newest.first.since(next.first)))
+    }
+
+    /// Returns the period in which writes were seen to arrive, if the log was beyond `received` from its first mark on.
+    pub(crate) fn writes_beyond(&self, received: u64) -> Option<Range<MonoTime>> {
+        let (first, newest) = (self.marks.front()?, self.marks.back()?);
+        (first.offset > received && self.marks.len() > 1).then_some(first.last..newest.first)
     }
 
     /// Returns the last time at which the log was observed to end before `offset`.

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use crate::detect::detector::Detector;
 use crate::detect::monitor::Monitor;
+use crate::detect::replication::known_gap::known_gap;
 use crate::detect::replication::lineage::{UnknownLoss, check_lineage, same_cluster};
 use crate::detect::replication::unseen;
 use crate::model::sabotage::{Harm, is_caused};
@@ -167,7 +168,13 @@ impl Monitor {
         if self.is_synchronous(scenario, pair, writes, now) {
             return Ok(Duration::ZERO);
         }
-        let (at, lag) = self.measured_lag(scenario, pair, writes)?;
+        let (at, lag) = self.measured_lag(scenario, pair, writes).map_err(|unknown| match unknown {
+            UnknownLoss::NotMeasured(standby) => match known_gap(self, scenario, pair, now) {
+                Some(gap) => UnknownLoss::BeyondRpo { standby, gap },
+                None => UnknownLoss::NotMeasured(standby),
+            },
+            other => other,
+        })?;
         // The loss does not grow while the primary refuses writes.
         let fenced = self.primary_of(scenario, pair).filter(|primary| primary.is_fenced());
         Ok(match fenced.and_then(|primary| primary.log_history.last_write()) {

@@ -11,9 +11,7 @@ pub(crate) fn to_command_line(settings: &Settings, command: &OperatorCommand) ->
     };
     match command {
         OperatorCommand::Failover { scenario, allow_data_loss } => {
-            let declared = settings.scenario(scenario).and_then(|own| Some((&own.service, own.declared_direction()?)));
-            let name =
-                declared.map_or_else(|| scenario.to_string(), |(service, pair)| format!("{service}@{}", pair.to));
+            let name = settings.scenario(scenario).map_or_else(|| scenario.to_string(), |own| own.failover_name());
             format!("failoverd failover {name}{}", loss(allow_data_loss))
         }
         OperatorCommand::Failback { scenario, discard } => {

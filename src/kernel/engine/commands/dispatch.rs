@@ -18,6 +18,7 @@ use crate::engine::commands::many_runs::{StepAction, handle_steps, resume_runs};
 use crate::engine::commands::moves::lookup::{FailoverTarget, require_failover_target};
 use crate::engine::commands::moves::reprotect::reprotect;
 use crate::engine::commands::moves::switchover::switch_over;
+use crate::engine::commands::outage_orders::outdated_orders;
 use crate::engine::commands::queue::{Enqueued, Turn, enqueue, page_cancelled, turn};
 use crate::engine::commands::runs::{abort, abort_all, pause, pause_run, resume, resume_run};
 use crate::engine::commands::steps::{overrule_guard, step_approve, step_done, step_retry, step_retry_all, step_skip};
@@ -27,7 +28,7 @@ use crate::journal::writer::Origin;
 use crate::model::response::order::OrderChange;
 use crate::model::{Epoch, IncidentId, JournalEntry, Now, PlanHash, ScenarioName};
 use crate::notify::context::Emitter;
-use crate::wording::commands::{AccessAnswer, ApprovalAnswer, ApprovalRefusal, DaemonAnswer};
+use crate::wording::commands::{AccessAnswer, AccessRefusal, ApprovalAnswer, ApprovalRefusal, DaemonAnswer};
 use crate::wording::views::RecordText;
 
 impl Engine {
@@ -99,13 +100,18 @@ impl Engine {
         if self.status.doubt().is_some() || self.status.is_shutting_down() {
             return false;
         }
+        for (order, scenario) in outdated_orders(&mut self.run_context(), now) {
+            self.journal.change_orders(&self.status, now, order.end);
+            let ended = |_: &mut Self| Err(Refusal::new(AccessRefusal::OutageIsOver));
+            if let Err(refusal) = self.record_command(now, &order.by, order.command, ended) {
+                page_cancelled(&mut self.run_context(), now, &order.service, &scenario, &order.by, &refusal);
+            }
+        }
         let services: Vec<_> = self.journal.orders(&self.status).queue.keys().cloned().collect();
         let mut has_changed = false;
         for service in services {
-            let cx = self.run_context();
-            let Some(queued) = cx.journal.orders(cx.status).queue.get(&service) else { continue };
-            let Some(turn) = turn(&cx, now, &service, queued) else { continue };
-            let queued = queued.clone();
+            let Some(queued) = self.journal.orders(&self.status).queue.get(&service).cloned() else { continue };
+            let Some(turn) = turn(&mut self.run_context(), now, &service, &queued) else { continue };
             self.journal.change_orders(&self.status, now, OrderChange::Dequeued { service: service.clone() });
             let reply = self.record_command(now, &queued.by, queued.command.clone(), |engine| match turn {
                 Turn::Start(command) => engine.dispatch_command(now, Authorized::by_approvers_of(&queued), command),
@@ -113,7 +119,7 @@ impl Engine {
                 Turn::Cancel(refusal) => Err(refusal),
             });
             if let Err(refusal) = reply {
-                page_cancelled(&mut self.run_context(), now, &service, &queued, &refusal);
+                page_cancelled(&mut self.run_context(), now, &service, &queued.scenario, &queued.by, &refusal);
             }
             has_changed = true;
         }

@@ -11,6 +11,7 @@ use crate::decide::approval::event::{
 };
 use crate::decide::approval::request::{ask_further_approvers, early_request};
 use crate::decide::context::Inputs;
+use crate::detect::replication::known_gap::allowance_for_gap;
 use crate::engine::commands::approvals::{Response, record_response, validate_response};
 use crate::engine::commands::incidents::acknowledge;
 use crate::engine::commands::selection::require_whole_unit;
@@ -19,6 +20,7 @@ use crate::event::{Answer, OperatorCommand, Refusal};
 use crate::journal::lookup::Group;
 use crate::journal::state::ledger::Ledger;
 use crate::model::access::display_name;
+use crate::model::time_format::with_growth;
 use crate::model::{EventChange, EventName, HumanDuration, IncidentId, JournalEntry, Now, ServiceName};
 use crate::notify::context::Emitter;
 use crate::report::request_text::describe_missing;
@@ -161,7 +163,12 @@ pub(crate) fn approve_event(
         let allowed = match candidate.loss {
             RequestedLoss::Within => None,
             RequestedLoss::Above(predicted) => allow_data_loss.filter(|allowed| *allowed >= predicted),
-            RequestedLoss::Unknown => allow_unknown_loss.then_some(allow_data_loss.unwrap_or(UNKNOWN_LOSS_ALLOWANCE)),
+            RequestedLoss::Unknown if *allow_unknown_loss => {
+                let known = allowance_for_gap(inputs.monitor, candidate.scenario, now.mono);
+                let known = known.map(|gap| HumanDuration(with_growth(gap)));
+                Some(allow_data_loss.or(known).unwrap_or(UNKNOWN_LOSS_ALLOWANCE))
+            }
+            RequestedLoss::Unknown => None,
         };
         // Repeating an approval would withdraw the loss that it accepted.
         let given = valid_approvals(inputs, now, candidate.scenario, candidate.incident);

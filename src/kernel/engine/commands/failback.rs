@@ -13,6 +13,7 @@ use crate::detect::monitor::Monitor;
 use crate::detect::replication::lineage::UnknownLoss;
 use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change};
 use crate::engine::commands::lookup::require_open_for_scenario;
+use crate::event::OrderedMove;
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, OperatorCommand, Refusal};
 use crate::model::indexes::ScenarioIndex;
@@ -21,10 +22,14 @@ use crate::model::{
     Arguments, Divergence, EffectKind, Gate, HumanDuration, Now, Plan, ProbeName, Purpose, ReplicationPair, Requester,
     Role, RunKind, ScenarioSettings, ServiceName, Truth,
 };
+use crate::model::{Importance, NoticeKind};
+use crate::notify::context::Emitter;
 use crate::plan::moves::{effect, gates, may_prepare_target, moves};
 use crate::run::context::RunContext;
+use crate::run::move_check::{MoveCheck, check_move};
 use crate::run::placement::reprotect::admit_beside;
 use crate::run::start::{NewRun, start_plan};
+use crate::wording::ServiceFact;
 use crate::wording::commands::{DivergenceFinding, FailbackAnswer, FailbackRefusal, StartRefusal};
 
 /// The result of the divergence check.
@@ -112,6 +117,9 @@ pub(crate) fn start_failback(
     }
 }
 
+/// Minimum time between two checks of an automatic failback that would fail.
+const MIN_RECHECK_DELAY: std::time::Duration = std::time::Duration::from_mins(10);
+
 /// Starts the failback of a scenario whose condition has been false for its `failback_after`. Returns true if the
 /// failback is still to come.
 pub(crate) fn fail_back_when_due(
@@ -141,15 +149,32 @@ pub(crate) fn fail_back_when_due(
     let reversed = failback_scenario(cx.monitor, scenario);
     let loses_nothing = check_divergence(cx.monitor, now, scenario, false).is_ok()
         && check_failback_loss(cx.inputs(), now, scenario, &reversed, &plan, None).is_ok();
-    if loses_nothing {
-        cx.decider.state_mut(index).cleared_since = None;
-        let purpose = Purpose::Failback { by: Requester::Daemon, discards: Vec::new(), allow_data_loss: None };
-        start_plan(
-            cx,
-            now,
-            admitted,
-            NewRun { scenario: &reversed, incident: None, purpose, plan, kind: RunKind::Graceful },
-        );
+    if !loses_nothing {
+        return true;
+    }
+    let ordered_at = ledger.last_failover(&scenario.name).map_or(now.wall, |failover| failover.started);
+    let command = OrderedMove::Failback.command(&scenario.name, &plan.name, None);
+    match check_move(cx, now, &scenario.service, ordered_at, &command) {
+        MoveCheck::Running => {}
+        MoveCheck::Failed { obstacles } => {
+            // It is tried again after another delay.
+            let state = cx.decider.state_mut(index);
+            let since = now.mono + MIN_RECHECK_DELAY.saturating_sub(delay.get());
+            (state.cleared_since, state.wake) = (Some(since), Some(since + delay.get()));
+            let subject = ServiceFact::FailbackPostponed { obstacles: &obstacles }.of(scenario.service.as_str());
+            let about = Some((scenario.name.clone(), scenario.severity.clone()));
+            cx.notify_of_scenario(now, NoticeKind::Protection, Importance::Info, about, subject);
+        }
+        MoveCheck::Passed => {
+            cx.decider.state_mut(index).cleared_since = None;
+            let purpose = Purpose::Failback { by: Requester::Daemon, discards: Vec::new(), allow_data_loss: None };
+            start_plan(
+                cx,
+                now,
+                admitted,
+                NewRun { scenario: &reversed, incident: None, purpose, plan, kind: RunKind::Graceful },
+            );
+        }
     }
     true
 }

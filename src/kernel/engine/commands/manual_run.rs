@@ -16,8 +16,10 @@ use crate::engine::commands::moves::lookup::{
 use crate::engine::commands::moves::primary::{
     Order, check_order, leading_direction, make_way, reinstate, way_back_of_unit,
 };
+use crate::engine::commands::repeated_signal::refuse_repeated_signal;
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, OperatorCommand, Refusal};
+use crate::model::access::is_signal;
 use crate::model::{
     Arguments, DrillSettings, DrillTarget, Hold, HumanDuration, Mode, Now, Plan, PlanName, Purpose, Requester, RunKind,
     ScenarioSettings, ServiceName, Settings, Step,
@@ -52,6 +54,10 @@ pub(crate) fn fail_over(
             None => return reinstate(cx, now, by, direction, *allow_data_loss, command),
         },
     };
+    // A pause is the better reason.
+    if is_signal(by.identity()) && cx.journal.ledger().paused.is_none() {
+        refuse_repeated_signal(cx, now, scenario)?;
+    }
     let plan = scenario.plan.as_ref().and_then(|plan| cx.settings.plan(plan));
     let plan = plan.ok_or_else(|| Refusal::new(StartRefusal::NoPlan { scenario: name }))?;
     let plan =

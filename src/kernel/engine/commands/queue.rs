@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
+use crate::decide::outage::{is_in_outage, is_serving};
 use crate::engine::commands::access::orders::valid_approvals_of;
 use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change, with_smaller_loss};
 use crate::engine::commands::lookup::require_scenario;
@@ -12,9 +13,10 @@ use crate::event::{Answer, OperatorCommand, OrderedMove, Refusal};
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::RunLedger;
 use crate::model::response::order::{OrderChange, QueuedMove};
-use crate::model::{Condition, Epoch, Importance, NoticeKind, Now, RunResult, ServiceName};
+use crate::model::{Condition, Epoch, Importance, NoticeKind, Now, RunResult, ScenarioName, ServiceName};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
+use crate::run::move_check::{MoveCheck, check_move};
 use crate::wording::ServiceFact;
 use crate::wording::commands::{AccessAnswer, AccessRefusal, StartRefusal, WrongHandler};
 
@@ -65,6 +67,7 @@ pub(super) fn enqueue(
         at: now.wall,
         after: after.clone(),
         since: *since,
+        in_outage: is_in_outage(cx.inputs(), &scenario.service),
     };
     cx.journal.change_orders(cx.status, now, OrderChange::Queued { service: scenario.service, queued });
     let after: Vec<&str> = after.iter().map(ServiceName::as_str).collect();
@@ -80,7 +83,7 @@ pub(super) enum Turn {
 }
 
 /// Returns `None` while the move has to wait.
-pub(super) fn turn(cx: &RunContext<'_>, now: Now, service: &ServiceName, queued: &QueuedMove) -> Option<Turn> {
+pub(super) fn turn(cx: &mut RunContext<'_>, now: Now, service: &ServiceName, queued: &QueuedMove) -> Option<Turn> {
     let (ledger, orders) = (cx.journal.ledger(), cx.journal.orders(cx.status));
     let cancel = |reason| Some(Turn::Cancel(Refusal::new(reason)));
     if now.wall.since(queued.at) >= QUEUE_TTL {
@@ -109,11 +112,23 @@ pub(super) fn turn(cx: &RunContext<'_>, now: Now, service: &ServiceName, queued:
     {
         return cancel(AccessRefusal::DependencyNotMoved { service });
     }
-    match serde_json::from_str(&queued.command) {
-        Ok(command) if cx.decider.plan_hashes.get(&queued.plan) == Some(&queued.plan_hash) => {
-            Some(Turn::Start(command))
+    // The order ends if the service goes on serving, and starts if it fails again.
+    if queued.in_outage && is_serving(cx.inputs(), service) {
+        return None;
+    }
+    let command = match serde_json::from_str(&queued.command) {
+        Ok(command) if cx.decider.plan_hashes.get(&queued.plan) == Some(&queued.plan_hash) => command,
+        _ => return cancel(AccessRefusal::QueuedPlanChanged),
+    };
+    if is_in_outage(cx.inputs(), service) {
+        return Some(Turn::Start(command));
+    }
+    match check_move(cx, now, service, queued.at, &command) {
+        MoveCheck::Running => None,
+        MoveCheck::Passed => Some(Turn::Start(command)),
+        MoveCheck::Failed { obstacles } => {
+            Some(Turn::Cancel(Refusal::new(AccessRefusal::WouldFail { obstacles: &obstacles })))
         }
-        _ => cancel(AccessRefusal::QueuedPlanChanged),
     }
 }
 
@@ -142,11 +157,11 @@ pub(super) fn page_cancelled(
     cx: &mut RunContext<'_>,
     now: Now,
     service: &ServiceName,
-    queued: &QueuedMove,
+    scenario: &ScenarioName,
+    by: &str,
     refusal: &Refusal,
 ) {
-    let subject = ServiceFact::QueuedMoveCancelled { by: &queued.by, reason: &refusal.message }.of(service.as_str());
-    let about =
-        cx.decider.scenario(&queued.scenario).map(|scenario| (scenario.name.clone(), scenario.severity.clone()));
+    let subject = ServiceFact::QueuedMoveCancelled { by, reason: &refusal.message }.of(service.as_str());
+    let about = cx.decider.scenario(scenario).map(|scenario| (scenario.name.clone(), scenario.severity.clone()));
     cx.notify_of_scenario(now, NoticeKind::Protection, Importance::Page, about, subject);
 }

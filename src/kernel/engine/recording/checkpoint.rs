@@ -25,6 +25,7 @@ use crate::run::runs::RunsSnapshot;
 use crate::run::state::budgets::Budgets;
 use crate::run::state::drill_schedule::DrillScheduler;
 use crate::run::state::driver::Driver;
+use crate::run::state::waiting::WaitingMoves;
 
 /// A snapshot of the engine. It excludes the durable state, which is in the journal up to `seq`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -48,6 +49,11 @@ pub struct Checkpoint {
     /// True if every member could read [`JournalFormat::Typed`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     all_read_typed_records: bool,
+    /// True if the daemon checks the planned moves.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    checks_moves: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_alert_only_flag: bool,
     /// The in-memory state. `None` at process start.
     volatile: Option<VolatileState>,
 }
@@ -85,6 +91,10 @@ struct VolatileState {
     hanging_commits: BTreeMap<ProbeName, HangingCommits>,
     #[serde(default, skip_serializing_if = "Orders::is_empty")]
     unrecorded_orders: Orders,
+    #[serde(default, skip_serializing_if = "WaitingMoves::is_empty")]
+    waiting_moves: WaitingMoves,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    databases_visited_at: Option<MonoTime>,
     #[serde(rename = "telling")]
     notification_schedule: NotificationSchedule,
     #[serde(rename = "drill_clock")]
@@ -265,6 +275,8 @@ impl Engine {
             reminders: self.notifier.reminders().clone(),
             hanging_commits: self.notifier.hanging_commits.clone(),
             unrecorded_orders: self.journal.unrecorded_orders.clone(),
+            waiting_moves: self.runs.waiting.clone(),
+            databases_visited_at: self.databases_visited_at,
             notification_schedule: self.notifier.schedule().clone(),
             drill_schedule: runs.drill_schedule,
             budgets: runs.budgets,
@@ -285,9 +297,11 @@ impl Engine {
             now,
             lost: 0,
             created_at: self.monitor.started(),
-            settings: Arc::clone(&self.settings),
+            settings: Arc::clone(self.shared_limits.as_ref().map_or(&self.settings, |shared| &shared.configured)),
             membership: self.status.membership().clone(),
             all_read_typed_records: self.status.readable_format() == JournalFormat::Typed,
+            checks_moves: self.runs.checks_moves,
+            has_alert_only_flag: self.status.has_alert_only_flag,
             volatile: None,
         }
     }
@@ -303,6 +317,8 @@ impl Engine {
         let newest_format =
             if checkpoint.all_read_typed_records { JournalFormat::Typed } else { JournalFormat::SkippedEpochs };
         engine.status.set_readable_format(newest_format);
+        engine.runs.checks_moves = checkpoint.checks_moves;
+        engine.status.has_alert_only_flag = checkpoint.has_alert_only_flag;
         let Some(saved) = checkpoint.volatile else { return Ok(engine) };
         let (states, notices) = saved.scenarios.into_iter().map(ScenarioSnapshot::into_parts).unzip();
         engine.journal.unrecorded_orders = saved.unrecorded_orders;
@@ -325,7 +341,8 @@ impl Engine {
             RunsSnapshot { drill_schedule: saved.drill_schedule, budgets: saved.budgets, next_call: saved.next_call };
         engine.runs.restore(saved.driver.into_iter().chain(saved.more_drivers).collect(), runs);
         engine.leader_visibility = saved.visibility;
-
+        engine.runs.waiting = saved.waiting_moves;
+        engine.databases_visited_at = saved.databases_visited_at;
         engine.needs_every_observation = saved.needs_every_observation;
         engine.is_pending = saved.is_pending;
         let has_windows =

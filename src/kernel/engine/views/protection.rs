@@ -9,6 +9,7 @@ use crate::decide::guards::target::lacks_only_application;
 use crate::decide::maintenance::blocking_window;
 use crate::decide::placement::member::Database;
 use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::shared_servers::stored_sharers;
 use crate::decide::placement::observe::standby::{standby_fact, standby_state};
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
 use crate::engine::hanging_commits::hang_cause;
@@ -138,6 +139,10 @@ fn target_protection(
     }
     if let Some(conflict) = inputs.ledger.roles.get(direction.service()).and_then(|roles| roles.conflict.as_ref()) {
         protection.mark_unprotected(Reason::RoleConflict, || conflict.clone());
+    }
+    if let Some(other) = stored_sharers(inputs.ledger, direction.service()).next() {
+        let gap = ProtectionGap::SharesServer { service: direction.service(), other };
+        protection.mark_unprotected(Reason::PlanNotReady, || gap.to_string());
     }
     let takes_writes = |other: &Direction<'_>| Observed::new(inputs, now, *other).target() == Database::Writable;
     if let Some(other) = directions.iter().find(|other| other.index != direction.index && takes_writes(other)) {

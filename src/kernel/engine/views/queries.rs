@@ -70,6 +70,45 @@ impl Engine {
         choose_switchover(self.inputs(), now, &directions, to).ok()?.direction.pair.switchover.as_ref()
     }
 
+    /// Returns the plans that the other services of a unit run, if one of them is moved by `plan`.
+    #[doc(hidden)]
+    pub fn plans_moving_along(&self, service: &ServiceName, plan: &PlanName) -> Vec<&PlanName> {
+        let (settings, inputs) = (&*self.settings, self.inputs());
+        let mut plans = Vec::new();
+        for direction in active_directions(settings, inputs, service) {
+            let others = direction.moving_along(settings, inputs).into_iter();
+            if direction.pair.switchover.as_ref() == Some(plan) {
+                plans.extend(others.filter_map(|other| other.pair.switchover.as_ref()));
+            } else if direction.scenario.plan.as_ref() == Some(plan) {
+                plans.extend(others.filter_map(|other| other.scenario.plan.as_ref()));
+            }
+        }
+        plans
+    }
+
+    /// Returns the actions of the plan that a run rehearses. Returns `None` unless the run is a drill, and this step
+    /// claims to use a substitute.
+    #[doc(hidden)]
+    pub fn actions_rehearsed_by(
+        &self,
+        run: &RunId,
+        step: &crate::model::StepName,
+    ) -> Option<Vec<crate::model::ActionSpec>> {
+        let run = self.journal.ledger().runs.get(run)?;
+        let crate::model::Purpose::Drill { terms, .. } = &run.purpose else { return None };
+        let drill = self.settings.drills.find(&run.plan.name, &terms.target).filter(|drill| !drill.is_as_is(step))?;
+        let real = self.settings.plan(&drill.plan.name)?;
+        Some(real.steps.iter().filter_map(|step| step.work.action()).cloned().collect())
+    }
+
+    /// Returns the database servers that the scenarios protect, by [`crate::model::ProbeFacts::instance`].
+    #[doc(hidden)]
+    pub fn production_servers(&self) -> std::collections::BTreeMap<String, crate::model::ProbeName> {
+        let pairs = self.settings.scenarios.iter().flat_map(|scenario| &scenario.replication);
+        let probes = pairs.flat_map(|pair| pair.primary.iter().chain([&pair.standby]));
+        probes.filter_map(|probe| Some((self.monitor.detector(probe)?.instance()?.to_owned(), probe.clone()))).collect()
+    }
+
     /// Returns the scenario that `failoverd failover NAME` would run, unless its service has `regions` and needs
     /// recovery already: it has an incident, a conflict or a run.
     pub fn unhurried_failover(&self, name: &ScenarioName) -> Option<&ScenarioSettings> {
@@ -103,6 +142,12 @@ impl Engine {
         let mut protection = service_protection(self.inputs(), now, &evaluated, layout, &vantages, &budgets);
         let scenarios: Vec<ScenarioView> = evaluated.into_iter().map(|evaluated| evaluated.view).collect();
         mark_dependents(&mut protection, &scenarios);
+        let (mode, mode_by) = if self.status.has_alert_only_flag {
+            (crate::model::Mode::AlertOnly, Some("`run --alert-only`".to_owned()))
+        } else {
+            let ledger = self.journal.ledger();
+            (daemon_mode(&self.settings, ledger), ledger.mode.as_ref().map(|(_, by)| by.clone()))
+        };
         StatusView {
             protection,
             placements,
@@ -110,8 +155,8 @@ impl Engine {
             name: self.settings.name.to_string(),
             at: now.wall,
             started: self.monitor.started().wall,
-            mode: daemon_mode(&self.settings, self.journal.ledger()),
-            mode_by: self.journal.ledger().mode.as_ref().map(|(_, by)| by.clone()),
+            mode,
+            mode_by,
             paused_by: self.journal.ledger().paused.clone(),
             maintenance: self.journal.ledger().maintenance.open_windows(&self.settings.maintenance, now.wall),
             tilt_until: self.monitor.tilt_until().filter(|until| now.mono < *until).map(|until| now.wall_of(until)),

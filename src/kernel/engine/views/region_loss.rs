@@ -167,7 +167,7 @@ fn refusal(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<Unp
     match admit(inputs, now, request).err()? {
         NotAdmitted::Hold(hold) => Some(Unprotected { reason: reason_for(&hold), detail: hold.to_string() }),
         // The mode is reported if nothing else is in the way.
-        NotAdmitted::AlertOnly | NotAdmitted::NotAuto => None,
+        NotAdmitted::AlertOnly | NotAdmitted::AlertOnlyFlag | NotAdmitted::NotAuto => None,
     }
 }
 

@@ -11,6 +11,8 @@ pub(crate) struct DaemonStatus {
     store_error: Option<String>,
     doubt: Option<String>,
     shutting_down: bool,
+    /// True under `run --alert-only`, which no command can change.
+    pub(crate) has_alert_only_flag: bool,
 }
 
 impl DaemonStatus {

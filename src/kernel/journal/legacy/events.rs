@@ -108,6 +108,8 @@ crate::released_view! {
         StateInDoubt { what },
     }
     to_view {
+        // A caller of the released types is never asked for a check.
+        EngineEvent::MoveChecked { .. } => Event::Tick,
         EngineEvent::Observed { probe, started, observation } => Event::Observed { probe, started, observation },
         EngineEvent::Probed { probe, started, observation } => {
             Event::Observed { probe, started, observation: observation.into() }
@@ -190,6 +192,8 @@ crate::released_view! {
         Reply(value),
     }
     to_view {
+        // The released types cannot turn the checks on.
+        EngineEffect::CheckMove { .. } => Effect::Journal(Vec::new()),
         EngineEffect::Journal(records) => Effect::Journal(records.into_iter().map(Into::into).collect()),
     }
 }

@@ -79,6 +79,8 @@ impl From<StoredRoles> for ServiceRoles {
             rebuilds: stored.rebuilds,
             saved_copies: stored.saved_copies,
             first_failure: stored.first_failure,
+            lagging: Vec::new(),
+            shares_server_with: Default::default(),
         }
     }
 }

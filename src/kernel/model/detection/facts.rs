@@ -23,6 +23,16 @@ pub enum Role {
     Replica,
 }
 
+/// Sentinel's statement that a server is the master.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct Announcement {
+    /// The configuration epoch. All sentinels adopt the highest in the end.
+    pub epoch: u64,
+    /// True if the sentinel that says so reaches a majority of its group.
+    pub has_majority: bool,
+}
+
 /// State that a target reports about itself.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[doc(hidden)]
@@ -108,6 +118,12 @@ pub struct ProbeFacts {
     /// The cluster identifier (PostgreSQL's system identifier, Redis' replication id).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
+    /// Identifies the running server, however it was reached. A clone has another one, and so has each restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub instance: Option<String>,
+    /// Primary only: set if its manager sends the clients to it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub announcement: Option<Announcement>,
     /// The number of keys (Redis).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<u64>,

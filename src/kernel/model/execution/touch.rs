@@ -46,6 +46,12 @@ pub struct Touch {
 }
 
 impl Touch {
+    /// Returns the names, from the outermost resource inwards.
+    #[doc(hidden)]
+    pub fn names(&self) -> &[String] {
+        &self.names
+    }
+
     /// Creates a touch from its names, widest first. Omitting trailing names covers everything below.
     pub fn new<N: Into<String>>(kind: ResourceKind, names: impl IntoIterator<Item = N>) -> Self {
         Self { kind, names: names.into_iter().map(Into::into).collect() }

@@ -31,6 +31,9 @@ pub struct Order {
     pub(crate) required: u32,
     /// The oldest first.
     pub(crate) approvals: Vec<OrderApproval>,
+    /// True if the service was down when it was given. It ends with that outage.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) in_outage: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -62,6 +65,9 @@ pub struct QueuedMove {
     /// The services that a run with a higher epoch than `since` must move first.
     pub(crate) after: Vec<ServiceName>,
     pub(crate) since: Epoch,
+    /// True if the service was down when it was given. It ends with that outage.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) in_outage: bool,
 }
 
 /// What a command has changed among those that wait.

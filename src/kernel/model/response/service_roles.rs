@@ -73,6 +73,12 @@ pub struct ServiceRoles {
     /// What the standbys lacked when a primary last began to fail. An incident has newer evidence for its target.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) first_failure: Option<FirstFailure>,
+    /// The standbys that lagged by more than the RPO when they were last measured.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) lagging: Vec<ReplicationEvidence>,
+    /// The services outside its unit whose probes have reached the same database server.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) shares_server_with: BTreeSet<ServiceName>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -108,6 +114,8 @@ impl ServiceRoles {
             rebuilds: Vec::new(),
             saved_copies: Vec::new(),
             first_failure: None,
+            lagging: Vec::new(),
+            shares_server_with: BTreeSet::new(),
         }
     }
 }

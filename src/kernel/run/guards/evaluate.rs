@@ -106,9 +106,26 @@ impl<'a> RunGuards<'a> {
         let required = self.scenario.requires.iter().flat_map(Condition::subjects).map(|subject| &subject.probe);
         let mut probes = self.scenario.when.down_probes();
         probes.extend(pairs.chain(required).cloned());
+        if self.gate == Gate::BeforeTraffic {
+            probes.extend(self.primaries_of_unit());
+        }
         probes.sort_unstable();
         probes.dedup();
         probes
+    }
+
+    /// Returns the probes of other services by which the loss is judged: the lead's, or for a lead its members'. If they
+    /// were older than this run's own, the traffic could leave a region that has just returned with newer writes.
+    fn primaries_of_unit(&self) -> Vec<ProbeName> {
+        let inputs = self.inputs;
+        let others: Vec<&ScenarioSettings> = match inputs.ledger.lead_of(self.run) {
+            Some(lead) => inputs.decider.scenario(&lead.scenario).into_iter().collect(),
+            None => {
+                let own = Direction::named(inputs.settings, inputs, &self.run.scenario).into_iter();
+                own.flat_map(|own| own.members_with_other_databases(inputs)).map(|member| member.scenario).collect()
+            }
+        };
+        others.iter().flat_map(|other| &other.replication).filter_map(|pair| pair.primary.clone()).collect()
     }
 
     /// Returns a grace period long enough for a probe in doubt to fall or recover.

@@ -7,6 +7,7 @@ use crate::decide::placement::member::Database;
 use crate::decide::placement::observe::fences::{has_fenced_source, is_source_cut_off};
 use crate::decide::placement::observe::progress::arrived_member;
 use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::standby::may_be_erased;
 use crate::decide::placement::observe::standby::{MAX_ATTEMPTS, may_reprotect};
 use crate::decide::policy::{plan_duration, time_to_decide};
 use crate::decide::regions::stored::{
@@ -96,21 +97,25 @@ pub(crate) fn record_results(cx: &mut RunContext<'_>, now: Now, id: &RunId, resu
     if result == RunResult::Aborted && direction.is_active(ledger) && !is_standby_run(cx.inputs(), run) {
         return record_given_up_move(cx, now, direction, id);
     }
+    let Some(pending) = direction.pending(ledger).cloned() else { return };
     if !run.is_reprotect() {
+        // Under Sentinel the fence saves the writes, because no reprotect may follow in time.
+        if is_standby_run(cx.inputs(), run) && !run.is_resize() && may_be_erased(cx.inputs(), now, direction, &pending)
+        {
+            let saved = SavedWrites::from_run(direction, run);
+            report_saved_writes(cx, now, direction, id, saved.as_ref(), true);
+        }
         return;
     }
-    let Some(pending) = direction.pending(ledger).cloned() else { return };
     let incident = pending.failover.as_ref().and_then(|failover| ledger.runs.get(failover)?.incident.clone());
     let follow_ups = follow_ups(run);
-    if let Some(SavedWrites { report, has_writes, copies }) = SavedWrites::from_run(direction, run) {
-        list_copies(cx, now, direction, copies);
-        if has_writes {
-            page_about_leftovers(cx, now, direction, id, &ServiceFact::WritesSaved { report: &report, run: id });
-        }
-        if let Some(incident) = incident {
-            let summary = report.of_run(id);
-            nothing_depends_on(cx.commit(now, JournalEntry::StrandedWritesChecked { incident, summary }));
-        }
+    let saved = SavedWrites::from_run(direction, run);
+    let is_only_chance =
+        result == RunResult::Done && pending.fences == 0 && may_be_erased(cx.inputs(), now, direction, &pending);
+    report_saved_writes(cx, now, direction, id, saved.as_ref(), is_only_chance);
+    if let Some((saved, incident)) = saved.zip(incident) {
+        let summary = saved.report.of_run(id);
+        nothing_depends_on(cx.commit(now, JournalEntry::StrandedWritesChecked { incident, summary }));
     }
     for follow_up in follow_ups {
         page_about_leftovers(cx, now, direction, id, &ServiceFact::FollowUp { run: id, text: &follow_up });
@@ -122,6 +127,35 @@ pub(crate) fn record_results(cx: &mut RunContext<'_>, now: Now, id: &RunId, resu
             direction,
             Some(PendingRegion { needs_run: false, ..pending }),
         ));
+    }
+}
+
+/// Lists the copies that a run has saved, and pages about their writes. With `must_have_saved`, it also pages if the run
+/// could not tell whether there were any.
+fn report_saved_writes(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    direction: Direction<'_>,
+    run: &RunId,
+    saved: Option<&SavedWrites>,
+    must_have_saved: bool,
+) {
+    let Some(SavedWrites { report, has_writes, copies }) = saved else {
+        if must_have_saved {
+            page_about_leftovers(cx, now, direction, run, &ServiceFact::WritesErased { region: &direction.pair.to });
+        }
+        return;
+    };
+    // The fence before this reprotect has paged about the same copies.
+    let listed = direction.roles(cx.journal.ledger()).saved_copies;
+    let is_from_fence = |copy: &SavedCopy| {
+        let is_fence = |run: &RunId| cx.journal.ledger().runs.get(run).is_some_and(|run| !run.is_reprotect());
+        listed.iter().any(|other| other.place == copy.place && is_fence(&other.run))
+    };
+    let has_paged = !copies.is_empty() && copies.iter().all(is_from_fence);
+    list_copies(cx, now, direction, copies.clone());
+    if *has_writes && !has_paged {
+        page_about_leftovers(cx, now, direction, run, &ServiceFact::WritesSaved { report, run });
     }
 }
 

@@ -12,6 +12,7 @@ use crate::decide::placement::observe::servers::{Observed, foreign_record};
 use crate::decide::placement::observe::standby::{standby_fact, standby_state};
 use crate::decide::regions::source::{check_source, check_source_database};
 use crate::decide::regions::stored::{Direction, store_roles, wake_at};
+use crate::event::OperatorCommand;
 use crate::model::response::service_roles::SwitchoverRequest;
 use crate::model::{
     Arguments, EffectKind, Hold, Importance, Now, Plan, Purpose, RegionName, Requester, RunId, RunKind, ServiceName,
@@ -20,6 +21,7 @@ use crate::model::{
 use crate::plan::moves::effect;
 use crate::report::view::StandbyState;
 use crate::run::context::RunContext;
+use crate::run::move_check::{MoveCheck, check_move};
 use crate::run::start::{NewRun, bind_plan, start_plan};
 use crate::wording::ServiceFact;
 use crate::wording::conflicts::UnsafeSource;
@@ -161,15 +163,23 @@ pub(crate) fn start_requested(cx: &mut RunContext<'_>, now: Now, directions: &[D
         let remaining = REQUEST_TTL.saturating_sub(now.wall.since(request.at));
         return wake_at(&mut cx.decide_context(), first, now.mono + remaining);
     }
-    let roles = ServiceRoles { request: None, ..first.roles(cx.journal.ledger()) };
-    let is_stored = store_roles(&mut cx.decide_context(), now, first.service(), roles);
-    if !is_stored {
-        return;
-    }
-    let Some(direction) = direction else { return };
     let is_scheduled = request.by == Requester::Schedule;
     let occasion = if is_scheduled { Occasion::ScheduledSwitchover } else { Occasion::Switchover };
-    match turn.and_then(|_| check_switchover(cx.inputs(), now, direction, occasion)) {
+    let mut checked =
+        direction.map(|direction| turn.and_then(|_| check_switchover(cx.inputs(), now, direction, occasion)));
+    if let Some(Ok(_)) = checked {
+        let (service, to) = (Some(first.service().clone()), Some(request.to.clone()));
+        let command = OperatorCommand::Switchover { service, region: None, to, except: Vec::new() };
+        match check_move(cx, now, first.service(), request.at, &command) {
+            MoveCheck::Running => return,
+            MoveCheck::Passed => {}
+            MoveCheck::Failed { obstacles } => checked = Some(Err(SwitchoverObstacle::WouldFail(obstacles))),
+        }
+    }
+    let roles = ServiceRoles { request: None, ..first.roles(cx.journal.ledger()) };
+    let is_stored = store_roles(&mut cx.decide_context(), now, first.service(), roles);
+    let Some((direction, checked)) = direction.zip(checked).filter(|_| is_stored) else { return };
+    match checked {
         Ok(switchover) => drop(start_switchover(cx, now, switchover, request.by)),
         Err(obstacle) => {
             let importance = if is_scheduled { Importance::Info } else { Importance::Page };

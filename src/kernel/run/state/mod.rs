@@ -7,3 +7,4 @@ pub(crate) mod driver;
 pub(crate) mod driver_index;
 pub(crate) mod precheck;
 pub(crate) mod shared;
+pub(crate) mod waiting;

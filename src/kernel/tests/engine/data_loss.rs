@@ -210,6 +210,8 @@ fn accepting_known_loss_does_not_cover_unknown_loss() {
     harness.run_for(30);
     assert_eq!((harness.decision().as_str(), harness.runs().len()), ("hold:lag_unknown", 0));
     harness.command(approve_with_loss(&harness, Some(90))).unwrap();
+    assert_eq!(harness.runs().len(), 0, "100 s were measured");
+    harness.command(approve_with_loss(&harness, Some(110))).unwrap();
     assert_eq!(harness.result(), Some(RunResult::Done), "now it was allowed although nobody knows it");
 }
 

@@ -308,6 +308,25 @@ fn drained_and_recovered() -> Harness {
 }
 
 #[test]
+fn automatic_failback_waits_for_its_check_and_heeds_it() {
+    let mut harness = drained_and_recovered();
+    harness.engine.check_planned_moves();
+    for (obstacles, wait, runs) in [(vec!["route: it is denied".to_owned()], 60, 1), (Vec::new(), 610, 2)] {
+        harness.effects.clear();
+        harness.run_for(wait);
+        let checks = harness.effects.iter().filter_map(|effect| match effect {
+            failoverd_kernel::EngineEffect::CheckMove { service, .. } => Some(service.clone()),
+            _ => None,
+        });
+        let [service] = Vec::from_iter(checks).try_into().expect("one check");
+        assert_eq!(harness.runs().len(), 1);
+        harness.send_event(failoverd_kernel::EngineEvent::MoveChecked { service, obstacles });
+        assert_eq!(harness.runs().len(), runs);
+    }
+    assert!(harness.notices.iter().any(|notice| notice.subject.ends_with("it would fail at route: it is denied")));
+}
+
+#[test]
 fn automatic_failback_waits_for_uninterrupted_health() {
     let mut harness = drained_and_recovered();
     harness.run_for(25);

@@ -281,6 +281,7 @@ impl Harness {
                 EngineEffect::Cancel(_)
                 | EngineEffect::Pace { .. }
                 | EngineEffect::Reply(_)
+                | EngineEffect::CheckMove { .. }
                 | EngineEffect::HandOver { .. } => {}
                 other => unreachable!("the harness cannot execute {other:?}"),
             }

@@ -20,6 +20,8 @@ pub(crate) enum AccessRefusal<'a> {
     TurnNeverCame,
     DependencyNotMoved { service: &'a ServiceName },
     QueuedPlanChanged,
+    OutageIsOver,
+    WouldFail { obstacles: &'a [String] },
     InvalidHolder { limit: usize },
     InvalidTokenName { limit: usize },
     InvalidTokenHash,
@@ -58,6 +60,8 @@ impl RefusalFact for AccessRefusal<'_> {
             Self::NoOrder => (RefusalCode::NotFound, "no command waits for an approver or for its turn".to_owned()),
             Self::TurnNeverCame => (Guard, "the services before it have not moved in two hours".to_owned()),
             Self::DependencyNotMoved { service } => (Guard, format!("it depends on {service}, which has not moved")),
+            Self::OutageIsOver => (Guard, "it was ordered in an outage, and the service has recovered".to_owned()),
+            Self::WouldFail { obstacles } => (Guard, format!("it would fail at {}", obstacles.join("; "))),
             Self::QueuedPlanChanged => (Guard, "its plan has changed since".to_owned()),
             Self::SignalIsNoApproval { change, required, command } => (
                 Guard,

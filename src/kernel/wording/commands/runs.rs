@@ -29,6 +29,9 @@ pub(crate) enum StartRefusal<'a> {
         hold: &'a Hold,
     },
     NotStarted,
+    RepeatedSignal {
+        name: &'a str,
+    },
     NoDrill {
         plan: &'a PlanName,
     },
@@ -56,6 +59,13 @@ impl RefusalFact for StartRefusal<'_> {
                 ),
             ),
             Self::LossNotAccepted { hold } => (Guard, format!("{hold} (--allow-data-loss DURATION accepts it)")),
+            Self::RepeatedSignal { name } => (
+                Guard,
+                format!(
+                    "a failover is under way or has just ended, and another signal could undo it; if you do want \
+                     another, use `failoverd failover {name}`, or wait for two minutes"
+                ),
+            ),
             Self::NotStarted => (Guard, "the run could not be started; see `failoverd explain`".to_owned()),
             Self::NoDrill { plan } => {
                 (NotFound, format!("plan {plan} has no drill: add [plans.{plan}.drills.NAME] to the configuration"))

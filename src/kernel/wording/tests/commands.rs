@@ -102,6 +102,7 @@ fn start_refusal_examples() -> String {
         PromotesWithoutScenario { plan },
         LossNotAccepted { hold: &lag() },
         NotStarted,
+        RepeatedSignal { name: "shop@east" },
         NoDrill { plan },
         NoDrillOnTarget { plan, target: &"staging".into(), targets: &["clone", "sandbox"] },
         SeveralDrillTargets { targets: &["clone", "sandbox"] },
@@ -410,6 +411,7 @@ fn divergence_finding_examples() -> String {
 }
 
 fn access_refusal_examples() -> String {
+    let obstacles = ["promote: it is denied".to_owned()];
     use AccessRefusal::*;
     let examples = [
         InvalidHolder { limit: 128 },
@@ -423,6 +425,8 @@ fn access_refusal_examples() -> String {
         TurnNeverCame,
         DependencyNotMoved { service: &"auth".into() },
         QueuedPlanChanged,
+        OutageIsOver,
+        WouldFail { obstacles: &obstacles },
         SignalIsNoApproval { change: Change::ActWithoutApproval, required: 2, command: "failoverd mode auto" },
     ];
     render(include_str!("../commands/access.rs"), "AccessRefusal", &examples, with_code)

@@ -16,6 +16,7 @@ fn every_reason_not_to_start() {
     };
     let refusals = [
         NotAdmitted::AlertOnly,
+        NotAdmitted::AlertOnlyFlag,
         NotAdmitted::NotAuto,
         NotAdmitted::Hold(lag_above_rpo()),
         NotAdmitted::Hold(Hold::Inconclusive { why: String::new() }),

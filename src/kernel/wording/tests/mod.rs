@@ -185,6 +185,7 @@ fn about_runs(about: About<'_>, cause: &AbortCause) -> String {
 }
 
 fn about_services(cause: &AbortCause) -> String {
+    let obstacles = ["promote: it is denied".to_owned()];
     use ServiceFact::*;
     let (from, to, run) = (&"east".into(), &"west".into(), &"RUN-20261230-001".into());
     let (scenario, plan) = (&"shop-east-to-west".into(), &"shop-failover-east-to-west".into());
@@ -202,6 +203,10 @@ fn about_services(cause: &AbortCause) -> String {
         EpochAdopted { epoch: 7 },
         SwitchoverPlanned { to, at: SOON },
         SwitchoverMissed { due: NOW },
+        MovedBySentinel { from, to },
+        WritesErased { region: from },
+        SignalRefused { reason: "a failover is under way" },
+        FailbackPostponed { obstacles: &obstacles },
         QueuedMoveCancelled { by: "ann", reason: "its plan has changed since" },
         SwitchoverCancelled { to, reason: "west is down" },
         SwitchedOver { from, to },

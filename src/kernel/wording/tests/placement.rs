@@ -18,6 +18,7 @@ fn every_fact_about_a_standby() {
     ];
     let obstacles = [
         SwitchoverObstacle::NoPlan("outage".into()),
+        SwitchoverObstacle::WouldFail(vec!["promote: it is denied".to_owned()]),
         SwitchoverObstacle::NotAdmitted(NotAdmitted::AlertOnly),
         SwitchoverObstacle::Source(UnsafeSource::Unhealthy("east".into())),
         SwitchoverObstacle::Conflict("traffic goes to west, but the active region is east".into()),

@@ -7,6 +7,7 @@ use crate::wording::placement::StandbyFact;
 use crate::wording::views::*;
 
 fn protection_gap_examples() -> String {
+    let (shop, billing) = ("shop".into(), "billing".into());
     use ProtectionGap::*;
     let run = &"RUN-20261230-001".into();
     let scenario = &"outage".into();
@@ -27,6 +28,7 @@ fn protection_gap_examples() -> String {
         CheckMayNeedPrimary { hold: &Hold::StandbyUnhealthy { condition: "shop-app-west is down".into() } },
         ConditionUnknown { name: "shop" },
         Drained { left: Some(from), run, scenario, delay: HumanDuration::secs(600) },
+        SharesServer { service: &shop, other: &billing },
         MovedUntilFailback { region: Some(to), run, scenario },
         MovedWithoutFailback { region: None, run },
         NobodyCouldDecide { region, shortfall: &"too few vantages would be left for a quorum", silent: &["north-1"] },

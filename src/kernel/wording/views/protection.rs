@@ -17,6 +17,7 @@ pub(crate) enum ProtectionGap<'a> {
     RunActive { run: &'a RunId },
     RunStopped { run: &'a RunId },
     DatabaseMoves { run: &'a RunId },
+    SharesServer { service: &'a crate::model::ServiceName, other: &'a crate::model::ServiceName },
     CheckMayNeedPrimary { hold: &'a Hold },
     ConditionUnknown { name: &'a str },
     Drained { left: Option<&'a RegionName>, run: &'a RunId, scenario: &'a ScenarioName, delay: HumanDuration },
@@ -43,6 +44,11 @@ impl fmt::Display for ProtectionGap<'_> {
             Self::RunActive { run } => write!(f, "run {run} is in progress"),
             Self::RunStopped { run } => write!(f, "run {run} is stopped and needs you"),
             Self::DatabaseMoves { run } => write!(f, "run {run} moves its database"),
+            Self::SharesServer { service, other } => write!(
+                f,
+                "it shares a database server with {other}, but the file names that server in two ways, so they would not \
+                 move together; give `services.{service}.database` the same `url` as `services.{other}.database`"
+            ),
             Self::CheckMayNeedPrimary { hold } => write!(
                 f,
                 "{hold}. If that check needs a database that takes writes, set `standby_healthy = \

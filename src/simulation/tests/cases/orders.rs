@@ -153,3 +153,72 @@ fn no_selection_splits_a_unit() {
         assert!(case.command(command).unwrap_err().message.contains("store cannot move without shop"));
     }
 }
+
+#[test]
+fn queued_failover_ends_with_its_outage() {
+    let mut case = Case::new(Setup { mode: Mode::Approve, services: 2, ..Setup::default() });
+    case.expect_protected(A);
+    case.given("application of shop is down in a");
+    case.run_for(10);
+    case.step("promote", "takes 1m");
+    case.command(failover("store@b")).expect("accepted");
+    let mut order = move_after(&case, "shop", &["store"], &[]);
+    if let Command::MoveAfter { since, .. } = &mut order {
+        since.0 -= 1;
+    }
+    case.command(order).expect("accepted");
+    case.given("application of shop is up in a");
+    case.expect(20, |case| case.pages("the service has recovered") == 1);
+    case.run_for(120);
+    assert_eq!((case.active(STORE), case.active(SHOP)), (B, A), "{}", case.trace());
+}
+
+#[test]
+fn first_approval_ends_with_its_outage_but_not_for_a_healthy_service() {
+    let mut case = in_outage();
+    assert!(!starts(&mut case, "ann", failover("shop@b")));
+    case.bring_back(A);
+    case.expect(60, |case| case.pages("the service has recovered") == 1);
+    case.expect_protected(A);
+    assert!(!starts(&mut case, "bob", failover("shop@b")), "{}", case.trace());
+    case.run_for(30);
+    assert!(starts(&mut case, "ann", failover("shop@b")), "{}", case.trace());
+}
+
+#[test]
+fn allowance_below_a_measured_loss_is_refused_after_a_restart() {
+    let allowing = |seconds| Command::Failover {
+        scenario: "shop@b".into(),
+        allow_data_loss: Some(kernel::model::HumanDuration::secs(seconds)),
+    };
+    // The region is lost after the restart, or while no daemon runs.
+    for is_seen_again in [true, false] {
+        let mut case = Case::new(Setup { mode: Mode::Approve, ..Setup::default() });
+        case.expect_protected(A);
+        case.given("link between a and b is down");
+        case.run_for(40);
+        case.given("daemon is stopped for 2m");
+        case.run_for(if is_seen_again { 125 } else { 5 });
+        case.lose(A);
+        case.run_for(140);
+        let refusal = case.command(allowing(10)).expect_err("far more is missing");
+        assert!(refusal.message.contains("it lacks at least"), "{refusal}\n{}", case.trace());
+        assert!(case.command(allowing(600)).expect("accepted").run.is_some());
+    }
+}
+
+#[test]
+fn repeated_signal_does_not_move_the_service_back() {
+    let mut case = Case::new(Setup::default());
+    case.expect_protected(A);
+    let signal = |case: &mut Case| case.command_by("signal SIGUSR1", failover("shop"));
+    signal(&mut case).expect("accepted");
+    signal(&mut case).expect_err("its run is under way");
+    case.expect_protected(B);
+    let refusal = signal(&mut case).expect_err("its run has just ended");
+    assert!(refusal.message.contains("`failoverd failover shop@a`"), "{refusal}");
+    assert!(case.has_notice("SIGUSR1 was refused"));
+    case.run_for(120);
+    signal(&mut case).expect("accepted");
+    case.expect_protected(A);
+}

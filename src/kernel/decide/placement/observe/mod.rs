@@ -15,6 +15,7 @@ pub(crate) mod progress;
 mod region;
 pub(crate) mod run;
 pub(crate) mod servers;
+pub(crate) mod shared_servers;
 pub(crate) mod standby;
 mod standing;
 pub(crate) mod worsening;

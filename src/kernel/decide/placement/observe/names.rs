@@ -8,6 +8,7 @@ use crate::decide::regions::stored::{Direction, last_move};
 use crate::detect::detector::Detector;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{CauseKind, Health, MonoTime, Now, ProbeName, RegionName, Role};
+use crate::model::{ReplicationPair, Symptom};
 use crate::plan::longest_ttl;
 use crate::plan::parts::{Name, ServiceParts};
 
@@ -53,12 +54,44 @@ impl<'a> Names<'a> {
     /// Returns whether any name brings the clients' writes to a region. It is without traffic only if all say so.
     pub(super) fn traffic(self, region: &RegionName) -> Traffic {
         let deciding = self.parts.names.iter().filter(|name| !self.is_relayed(name));
-        deciding.map(|name| self.read(name, region)).min().unwrap_or(Traffic::Unobserved)
+        let announced = self.announced_region().map(|at| if at == region { Traffic::Here } else { Traffic::Elsewhere });
+        deciding.map(|name| self.read(name, region)).chain(announced).min().unwrap_or(Traffic::Unobserved)
+    }
+
+    /// Returns the region to which Sentinel sends the clients of the only database that has no name of its own.
+    ///
+    /// Of two masters, the one with the higher configuration epoch wins, and Sentinel erases the other within seconds.
+    /// A sentinel that is cut off from the majority may have missed a failover, so it counts only for a server that
+    /// this daemon has promoted.
+    pub(crate) fn announced_region(self) -> Option<&'a RegionName> {
+        let Self { inputs, now, direction, .. } = self;
+        let is_managed = |pair: &ReplicationPair| {
+            inputs.monitor.detector(&pair.standby).is_some_and(|server| server.has(Symptom::PromotionIsFinal))
+        };
+        let pairs = &direction.scenario.replication;
+        let mut managed = pairs.iter().enumerate().filter(|(_, pair)| is_managed(pair));
+        let (Some((position, _)), None) = (managed.next(), managed.next()) else { return None };
+        if self.database_names() + 1 != pairs.len() {
+            return None;
+        }
+        let all = inputs.decider.directions_of(direction.service()).iter();
+        let claims = all.filter_map(|index| Direction::at(inputs.settings, *index)).filter_map(|inbound| {
+            let server = inputs.monitor.detector(&inbound.scenario.replication.get(position)?.standby)?;
+            Some((server.facts.as_ref()?.announcement?, server, &inbound.pair.to))
+        });
+        let (announcement, server, region) = claims.max_by_key(|(announcement, ..)| announcement.epoch)?;
+        let roles = inputs.ledger.roles.get(direction.service());
+        let is_own = roles.is_some_and(|roles| roles.active == *region && roles.moved_by.is_some());
+        (server.has_current_facts(now.mono) && (announcement.has_majority || is_own)).then_some(region)
+    }
+
+    fn database_names(self) -> usize {
+        self.parts.names.iter().filter(|name| name.is_of_database).count()
     }
 
     /// True if the name leads only to applications that work, and that write wherever the databases' names lead.
     fn is_relayed(self, name: &Name) -> bool {
-        let named = self.parts.names.iter().filter(|name| name.is_of_database).count();
+        let named = self.database_names() + usize::from(self.announced_region().is_some());
         if name.is_of_database || named == 0 || named < self.direction.scenario.replication.len() {
             return false;
         }

@@ -69,6 +69,11 @@ impl<'a> Observed<'a> {
         self.sources().zip(self.targets())
     }
 
+    /// True if agents keep the databases from taking writes after a restart.
+    pub(super) fn has_agents(self) -> bool {
+        self.direction.pair.reprotect_when.is_some()
+    }
+
     pub(crate) fn names(self) -> Names<'a> {
         Names::new(self.inputs, self.now, self.direction)
     }

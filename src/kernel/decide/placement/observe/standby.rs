@@ -16,9 +16,10 @@ use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::response::service_roles::{Consent, PendingReason, PendingRegion};
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{Condition, Health, Mode, Now, Role, RunResult, Symptom, Truth};
+use crate::model::{Condition, Health, Importance, Mode, Now, Role, RunResult, Symptom, Truth};
 use crate::plan::is_pilot_light;
 use crate::report::view::StandbyState;
+use crate::wording::ServiceFact;
 use crate::wording::placement::StandbyFact;
 
 /// Maximum number of reprotect runs that start by themselves after one return.
@@ -43,7 +44,23 @@ pub(crate) fn track_standby(cx: &mut DecideContext<'_>, now: Now, direction: Dir
     measure_stranded_writes(cx, now, direction);
     track_broken_replication(cx, now, direction);
     let pending = next_state(cx.inputs(), now, direction);
+    let is_unread = |before: &PendingRegion| {
+        before.fences + before.attempts == 0 && may_be_erased(cx.inputs(), now, direction, before)
+    };
+    // Sentinel has made it a replica before any run of ours saw it.
+    if pending.is_none() && direction.pending(cx.journal.ledger()).is_some_and(is_unread) {
+        let fact = ServiceFact::WritesErased { region: &direction.pair.to };
+        direction.notify(cx, now, Importance::Page, fact.of(direction.service().as_str()));
+    }
     nothing_depends_on(store_pending(cx, now, direction, pending));
+}
+
+/// True if Sentinel manages a former primary that was left without the proof of its last write.
+pub(crate) fn may_be_erased(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, pending: &PendingRegion) -> bool {
+    let last_move = direction.roles(inputs.ledger).moved_by.and_then(|run| inputs.ledger.runs.get(&run));
+    pending.reason == PendingReason::WasActive
+        && !last_move.is_some_and(|run| run.is_switchover())
+        && Observed::new(inputs, now, direction).sources().any(Detector::is_promoted_for_good)
 }
 
 /// Asks for the rebuild of a standby that has failed to replicate for a while. The wait doubles with each recent
@@ -78,7 +95,9 @@ fn may_rebuild(observed: Observed<'_>) -> bool {
     let offset = |server: &Detector| server.facts.as_ref()?.offset;
     let is_dispensable = |(source, target): (&Detector, &Detector)| {
         // A restored primary soon passes its standby, so positions count only if both were watched since it streamed.
+        // It may also have passed it before the first probe after its restart, unless an agent has held it meanwhile.
         let is_prefix = target.streamed_at.is_some()
+            && (target.streamed_at > source.restarted_at || observed.has_agents())
             && offset(target).is_some()
             && offset(target) <= offset(source)
             && check_lineage(source, target).is_ok();

@@ -2,6 +2,7 @@
 //! prevents it from acting either.
 
 use crate::decide::context::Inputs;
+use crate::decide::guards::admit::NotAdmitted;
 use crate::decide::policy::daemon_mode;
 use crate::engine::commands::access::two_person_rule::{ChangeRequest, collect_approval};
 use crate::engine::commands::maintenance::shortened_window;
@@ -99,6 +100,9 @@ pub(crate) fn set_mode(
     by: Authorized<'_>,
     mode: Option<Mode>,
 ) -> Result<Answer, Refusal> {
+    if cx.status.has_alert_only_flag && mode.is_some_and(|mode| mode != Mode::AlertOnly) {
+        return Err(NotAdmitted::AlertOnlyFlag.into());
+    }
     // An operator's choice must not override a configuration that later becomes more conservative.
     let bound = by.role() < Role::Approver && mode.is_some_and(|mode| mode >= cx.settings.mode);
     cx.commit_or_refuse(now, JournalEntry::ModeSet { mode, by: by.to_string(), bound })?;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::decide::approval::authorization::current_authorization;
 use crate::decide::approval::count::counted_approvals;
 use crate::decide::decider::Decider;
+use crate::decide::outage::is_in_outage;
 use crate::engine::commands::access::orders::{decision_key, is_whole_move, valid_approvals_of};
 use crate::engine::commands::approvals::{Response, record_response};
 use crate::engine::commands::command_line::to_command_line;
@@ -99,7 +100,13 @@ pub(crate) fn collect_approval(
     }
     approvals.push(OrderApproval { by: by.to_owned(), at: now.wall, allow_data_loss });
     let service = scenario.map(|scenario| scenario.service.clone());
-    let order = Order { command: command.to_json(), service, plans, epoch: ledger.epoch.next(), required, approvals };
+    let is_move = matches!(
+        command,
+        OperatorCommand::Failover { .. } | OperatorCommand::MoveAfter { .. } | OperatorCommand::Execute { .. }
+    );
+    let in_outage = is_move && service.as_ref().is_some_and(|service| is_in_outage(cx.inputs(), service));
+    let (text, epoch) = (command.to_json(), ledger.epoch.next());
+    let order = Order { command: text, service, plans, epoch, required, approvals, in_outage };
     cx.journal.change_orders(cx.status, now, OrderChange::Approved { key, order });
     let incident = scenario.and_then(|scenario| cx.journal.ledger().open_incident(&scenario.name)).cloned();
     if let (OperatorCommand::Failover { .. }, Some(incident), Some((scenario, plan))) =
