@@ -90,6 +90,7 @@ impl ProbeParameters for MysqlProbe {
             lacks_tls: AtomicBool::new(false),
             tracker: Mutex::default(),
             lineage: Mutex::default(),
+            instance: Mutex::default(),
             storage: StorageWatch::new(),
         }))
     }
@@ -105,6 +106,19 @@ struct Mysql {
     tracker: Mutex<Tracker>,
     lineage: Mutex<Lineage>,
     storage: StorageWatch,
+    /// It is read once for each connection.
+    instance: Mutex<Option<String>>,
+}
+
+/// Returns [`ProbeFacts::instance`]. The end of a `UUID()` holds the machine's address and a number that the server
+/// draws at its start. Its own IDs would not do: a clone has the same, and so have many unrelated servers.
+/// <https://dev.mysql.com/doc/refman/8.4/en/miscellaneous-functions.html#function_uuid>
+pub(crate) async fn fetch_instance(session: &mut Session) -> Result<Option<String>, ClientError> {
+    let query = "SELECT CONCAT_WS('-', 'mysql', @@hostname, @@port, @@server_id, RIGHT(UUID(), 17)) AS instance";
+    match session.query(query).await {
+        Err(ClientError::Server { .. }) => Ok(None),
+        rows => Ok(rows?.first().map(|row| row.text("instance").to_owned())),
+    }
 }
 
 impl Mysql {
@@ -116,6 +130,7 @@ impl Mysql {
         }
         let ips = self.clients.names.lookup(&address.host).await?;
         let session = Session::open(&address, &ips, self.deadline()).await?;
+        *lock(&self.instance) = None;
         self.lacks_tls.store(session.address.ssl_mode == SslMode::Disabled, Ordering::Relaxed);
         Ok(self.pool.adopt(session, std::future::pending()))
     }
@@ -135,6 +150,11 @@ impl Mysql {
         }
         let mut facts = lock(&self.tracker).record(&state, started, self.timeout);
         lock(&self.lineage).record(session, &state, &mut facts);
+        facts.instance = lock(&self.instance).clone();
+        if facts.instance.is_none() {
+            facts.instance = fetch_instance(session).await?;
+            lock(&self.instance).clone_from(&facts.instance);
+        }
         self.check_storage(session, &mut facts).await?;
         facts.epoch = epoch::read_without_waiting(session).await?;
         if rebuild::is_incomplete(session, &state).await? {

@@ -22,7 +22,7 @@ use self::queries::{first_row, optional_value};
 use self::replication::ReplicationReader;
 use super::PostgresProbe;
 use super::epoch::NEWEST_EPOCH_QUERY;
-use super::replication::held::HeldPrimary;
+use super::replication::held::{HELD_SETTING, HeldPrimary};
 use super::replication::timeline;
 use super::settings::URL_SCHEMES;
 use crate::postgres::client::conninfo::{Address, ServerEndpoint};
@@ -51,9 +51,12 @@ const COMMIT_HANG_THRESHOLD: Duration = Duration::from_secs(3);
 /// To read the epoch, the server parses all its configuration files.
 const EPOCH_MAX_AGE: Duration = Duration::from_secs(10);
 
+/// The expression for [`ProbeFacts::instance`]. A standby and a clone have the cluster's identifier, but not its start.
+pub(crate) const INSTANCE: &str = "'postgres-' || (SELECT system_identifier FROM pg_control_system()) || '-' || extract(epoch FROM pg_postmaster_start_time())";
+
 /// Selects the cluster, and whether the role may read the epoch. The server would log each read that it denies.
-const SESSION_QUERY: &str = "SELECT system_identifier || ' ' || (has_table_privilege('pg_file_settings', 'SELECT') \
-    AND has_function_privilege('pg_show_all_file_settings()', 'EXECUTE')) FROM pg_control_system()";
+const SESSION_COLUMNS: &str = "system_identifier || ' ' || (has_table_privilege('pg_file_settings', 'SELECT') \
+    AND has_function_privilege('pg_show_all_file_settings()', 'EXECUTE'))";
 
 const WRITE_COUNTS_QUERY: &str = "SELECT sum(tup_inserted) || ' ' || sum(xact_rollback) FROM pg_stat_database";
 
@@ -81,6 +84,7 @@ pub(crate) struct Postgres {
 struct Session {
     client: Client,
     cluster: Option<String>,
+    instance: Option<String>,
     /// The start of the server's timeline, cached for each `history` that it reports.
     fork: Mutex<Option<(Option<String>, Option<Fork>)>>,
     may_read_epoch: bool,
@@ -201,11 +205,19 @@ impl Postgres {
             // A connection error surfaces in the query that it interrupts.
             let _ = connection.await;
         };
-        let session =
-            Session { client, cluster: None, fork: Mutex::default(), may_read_epoch: false, epoch: Mutex::default() };
+        let session = Session {
+            client,
+            cluster: None,
+            instance: None,
+            fork: Mutex::default(),
+            may_read_epoch: false,
+            epoch: Mutex::default(),
+        };
         let mut pooled = self.pool.adopt(session, driver);
-        let value = optional_value(&pooled.client.client, SESSION_QUERY).await?;
-        if let Some((cluster, may_read_epoch)) = value.as_deref().and_then(|value| value.split_once(' ')) {
+        let query = format!("SELECT {SESSION_COLUMNS} || ' ' || {INSTANCE} FROM pg_control_system()");
+        let value = optional_value(&pooled.client.client, &query).await?.unwrap_or_default();
+        if let [cluster, may_read_epoch, instance] = value.split(' ').collect::<Vec<_>>()[..] {
+            pooled.client.instance = Some(instance.to_owned());
             pooled.client.cluster = Some(cluster.to_owned());
             pooled.client.may_read_epoch = may_read_epoch == "true";
         }
@@ -234,6 +246,13 @@ impl Postgres {
                 None => self.replication.read(&session.client).await?,
             };
         }
+        if facts.role == Some(Role::Primary) && facts.read_only == Some(true) && !facts.has(Symptom::Held) {
+            let query = format!("SELECT current_setting('{HELD_SETTING}', true)");
+            if optional_value(&session.client, &query).await?.as_deref() == Some("on") {
+                facts.set(Symptom::Held);
+                facts.set(Symptom::HeldByAgent);
+            }
+        }
         let cached = lock(&session.epoch).filter(|cached| cached.is_current(&facts, EPOCH_MAX_AGE));
         let epoch = async {
             match cached {
@@ -246,6 +265,7 @@ impl Postgres {
         let (epoch, fork) = tokio::try_join!(epoch, fork)?;
         lock(&session.epoch).insert(epoch).report(&mut facts);
         facts.cluster.clone_from(&session.cluster);
+        facts.instance.clone_from(&session.instance);
         facts.fork = fork;
         if self.storage.is_due(&facts) {
             self.check_disk(&session.client).await?;

@@ -266,16 +266,22 @@ fn write_counter(persistence: &str) -> Option<u64> {
     Some(number("rdb_last_save_time")?.wrapping_mul(1_000_000).wrapping_add(number("rdb_changes_since_last_save")?))
 }
 
+/// Returns [`ProbeFacts::instance`] from `INFO server`: the ID that the server draws at its start.
+pub(crate) fn instance(info: &str) -> Option<String> {
+    info_field(info, "run_id").map(str::to_owned)
+}
+
 /// Sends PING, ROLE and INFO in one round trip. Before Redis 7, INFO takes one section at a time.
 async fn query_facts(connection: &mut MultiplexedConnection) -> Result<ProbeFacts, ProbeError> {
     let mut pipe = redis::pipe();
     pipe.cmd("PING").ignore().cmd("ROLE");
     // The changes are counted before the offset is read, so that the offset covers each of them.
-    for section in ["persistence", "replication", "keyspace", "cluster"] {
+    for section in ["persistence", "replication", "keyspace", "cluster", "server"] {
         pipe.cmd("INFO").arg(section);
     }
-    let reply: Result<(redis::Value, String, String, String, String), RedisError> = pipe.query_async(connection).await;
-    let (role, persistence, info, keyspace, cluster) = reply.map_err(|error| classify_error(&error))?;
+    let reply: Result<(redis::Value, String, String, String, String, String), RedisError> =
+        pipe.query_async(connection).await;
+    let (role, persistence, info, keyspace, cluster, server) = reply.map_err(|error| classify_error(&error))?;
     if info_field(&cluster, "cluster_enabled") == Some("1") {
         let reply: Result<String, RedisError> = redis::cmd("CLUSTER").arg("INFO").query_async(connection).await;
         check_cluster(&reply.map_err(|error| classify_error(&error))?)?;
@@ -300,6 +306,7 @@ async fn query_facts(connection: &mut MultiplexedConnection) -> Result<ProbeFact
     Ok(ProbeFacts {
         commits_hang: refuses_writes.then_some(Duration::ZERO),
         keys: Some(count_keys(&keyspace)),
+        instance: instance(&server),
         completed: write_counter(&persistence).filter(|_| is_master),
         read_only: if is_writable_replica(&info) { Some(false) } else { is_fenced.then_some(true) },
         ..parse_replication(role, &info)

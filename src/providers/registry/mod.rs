@@ -11,6 +11,8 @@ mod dump_format;
 #[cfg(any(test, feature = "test-support"))]
 pub mod examples;
 mod expansion;
+#[doc(hidden)]
+pub mod identity;
 pub mod parts;
 mod probe_config;
 pub mod probes;

@@ -13,6 +13,9 @@ use kernel::model::{ProbeFacts, Role, Symptom};
 pub(crate) const GUARD_TEXT: &str =
     "Written by failoverd agent: this primary restarts read-only until its role is confirmed.\n";
 
+/// The setting that is `on` while the agent keeps a restarted primary read-only without a recovery.
+pub(crate) const HELD_SETTING: &str = "failoverd.held";
+
 /// The setting that lists the timelines which a server began when it left such a recovery. An abandoned target may have
 /// begun one with the same number at the same position, and their history files would be equal.
 pub(crate) const OWN_TIMELINES: &str = "failoverd.own_timelines";

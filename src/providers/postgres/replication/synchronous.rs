@@ -13,8 +13,8 @@ use crate::sdk::traits::{ActionContext, ActionResult};
 pub(crate) const FENCE_NAME: &str = "failoverd_fence";
 /// The setting by which an agent announces that commits are about to stop waiting.
 pub(crate) const LEAVING: &str = "failoverd.leaving_synchronous";
-const SETTING: &str = "synchronous_standby_names";
-const SUSPENDED: &str = "failoverd.suspended_standby_names";
+pub(crate) const SETTING: &str = "synchronous_standby_names";
+pub(crate) const SUSPENDED: &str = "failoverd.suspended_standby_names";
 
 /// The standbys that a server waits for, and those that it has.
 pub(crate) struct StandbyNames {

@@ -29,8 +29,8 @@ async fn error_reply_is_down_unless_client_specific() {
         let server = Server::start(move |_, mut stream| async move {
             let mut buffer = [0; 4096];
             while stream.read(&mut buffer).await.is_ok_and(|n| n > 0) {
-                // One reply for each of the six commands.
-                let _ = stream.write_all(format!("{reply}\r\n").repeat(6).as_bytes()).await;
+                // One reply for each of the seven commands.
+                let _ = stream.write_all(format!("{reply}\r\n").repeat(7).as_bytes()).await;
             }
         })
         .await;

@@ -1,6 +1,8 @@
 //! Redis and Valkey under Sentinel: one master, whose replicas and sentinels are spread over the regions.
 
 #[cfg(feature = "sentinel")]
+mod announcement;
+#[cfg(feature = "sentinel")]
 mod handover;
 mod part;
 #[cfg(feature = "sentinel")]
@@ -22,6 +24,7 @@ use crate::sdk::clients::Clients;
 use crate::sdk::traits::{AnyAction, ParameterError};
 
 pub use part::SentinelPart;
+pub(crate) use settings::AnnouncedProbe;
 pub use settings::{SentinelCatchUp, SentinelFence, SentinelProbe, SentinelPromote, SentinelRejoin};
 
 actions! {
@@ -54,3 +57,4 @@ pub(crate) fn build(action: SentinelAction, clients: Arc<Clients>) -> Result<Box
 
 crate::sdk::features::actions_without_feature!("sentinel", SentinelAction);
 crate::sdk::features::probe_without_feature!("sentinel", SentinelProbe);
+crate::sdk::features::probe_without_feature!("sentinel", AnnouncedProbe);

@@ -34,7 +34,8 @@ pub struct SentinelPart {
 
 impl Part for SentinelPart {
     fn probe(site: &Site<'_, Self>) -> Option<Value> {
-        Some(json!({ "sentinel": { "servers": site.settings.servers } }))
+        let Self { servers, master, sentinels, .. } = site.settings;
+        Some(json!({ "sentinel": { "servers": servers, "master": master, "sentinels": sentinels } }))
     }
 
     fn local_failover() -> Option<Value> {

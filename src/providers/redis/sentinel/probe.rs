@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 
-use super::settings::{SentinelProbe, check_urls};
+use super::announcement;
+use super::settings::{AnnouncedProbe, SentinelProbe, check_urls};
 use crate::redis::RedisProbe;
 use crate::redis::probe::Redis;
 use crate::sdk::config::SecretText;
@@ -25,6 +26,8 @@ struct Servers {
     /// The time that each of several servers gets. It is shorter than the probe's, so that one cannot hide the others.
     timeout: Duration,
     last_master: Mutex<Option<LastMaster>>,
+    /// The master's name and the region's sentinels.
+    sentinels: Option<(String, Vec<SecretText>)>,
 }
 
 /// The server that was reported as the master.
@@ -72,9 +75,16 @@ async fn attempt_within(server: &Redis, timeout: Duration) -> ProbeObservation {
 
 impl Prober for Servers {
     async fn attempt(&self) -> ProbeObservation {
+        // A silent sentinel must not make the server look slow or lost.
+        let deadline = Instant::now() + self.timeout / 2;
         let mut observation = self.observe().await;
         if let ProbeObservation::Up { facts: Some(facts), .. } = &mut observation {
             facts.set(Symptom::PromotionIsFinal);
+            if let (Some((master, sentinels)), Some(Role::Primary), Some(run_id)) =
+                (&self.sentinels, facts.role, &facts.instance)
+            {
+                facts.announcement = announcement::fetch(sentinels, master, run_id, deadline).await;
+            }
         }
         observation
     }
@@ -118,12 +128,38 @@ impl ProbeParameters for SentinelProbe {
     }
 
     fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
+        AnnouncedProbe { servers: self.servers.clone(), master: None, sentinels: Vec::new() }.build(context)
+    }
+}
+
+impl ProbeParameters for AnnouncedProbe {
+    const ABOUT: &'static str = SentinelProbe::ABOUT;
+    const CAUSES: &'static [&'static [CauseRow]] = RedisProbe::CAUSES;
+
+    fn url(&self) -> Option<&SecretText> {
+        self.servers.first()
+    }
+
+    fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+        check_urls(report, at, &[("servers", &self.servers), ("sentinels", &self.sentinels)]);
+        if self.master.is_none() {
+            report.error("missing_key", &at.key("master"), "`sentinels` needs the name of the master", "add `master`");
+        }
+    }
+
+    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
+        let sentinels = self.master.clone().map(|master| (master, self.sentinels.clone()));
         let server = |url: &SecretText| {
             Redis::new(&RedisProbe { url: url.clone(), expect: None, max_lag: None }, context)
                 .map_err(|error| ProbeBuildError::new("servers", error.reason))
         };
         let servers = self.servers.iter().map(server).collect::<Result<_, _>>()?;
-        Ok(Box::new(Servers { servers, timeout: context.timeout.mul_f32(0.8), last_master: Mutex::default() }))
+        Ok(Box::new(Servers {
+            servers,
+            timeout: context.timeout.mul_f32(0.8),
+            last_master: Mutex::default(),
+            sentinels,
+        }))
     }
 }
 

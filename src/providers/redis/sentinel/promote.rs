@@ -36,6 +36,15 @@ const MAX_LINK_DOWN_FACTOR: u64 = 10;
 /// The least amount by which the configuration epoch is raised.
 const MIN_EPOCH_LEAD: u64 = 1000;
 
+/// The state of the attempt to let the old master hand over.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Coordination {
+    #[default]
+    Untried,
+    Requested,
+    GivenUp,
+}
+
 /// Promotes a replica through Sentinel.
 pub(super) struct Promote(pub(super) SentinelPromote);
 
@@ -51,6 +60,7 @@ struct State {
 /// The former values of the settings that an attempt has changed.
 #[derive(Default)]
 struct Overrides {
+    coordination: Coordination,
     priority: Option<u64>,
     down_after_ms: Option<u64>,
 }
@@ -179,6 +189,15 @@ impl Promote {
         sentinel_command("SET", &self.0.master).arg(DOWN_AFTER).arg(milliseconds).to_owned()
     }
 
+    /// True if the old master can hand over by itself, which spares it a full copy. That takes the other sentinels' votes.
+    /// <https://valkey.io/topics/sentinel/>
+    async fn can_coordinate(&self, context: &ActionContext, view: &View, target: &Server) -> bool {
+        let is_master_up = !view.master.has_flag("s_down") && !view.master.has_flag("disconnected");
+        is_master_up
+            && target.is_linked
+            && super::announcement::has_majority(&view.url, &self.0.master, call_deadline(context, READ_TIMEOUT)).await
+    }
+
     /// Requests the failover if Sentinel would choose the target. Otherwise works towards that, and returns the reason
     /// to wait.
     async fn request(
@@ -201,6 +220,19 @@ impl Promote {
             }
             return Ok(Some(format!("Sentinel does not prefer {} to the other replicas yet", target.name())));
         }
+        if overrides.coordination == Coordination::Untried && self.can_coordinate(context, view, target).await {
+            let command = sentinel_command("FAILOVER", &self.0.master).arg("COORDINATED").to_owned();
+            match send(context, &view.url, &command).await {
+                Ok(()) => {
+                    overrides.coordination = Coordination::Requested;
+                    return Ok(None);
+                }
+                // Redis, and Valkey before 9.0, do not know the option.
+                Err(ActionError::Write(WriteFailure(failure))) if failure.code.is_some() => {}
+                Err(error) => return Err(error),
+            }
+        }
+        overrides.coordination = Coordination::GivenUp;
         match send(context, &view.url, &sentinel_command("FAILOVER", &self.0.master)).await {
             Ok(()) => Ok(None),
             Err(ActionError::Write(WriteFailure(failure)))
@@ -231,6 +263,9 @@ impl Promote {
                 return Ok(());
             }
             let is_late = Instant::now() >= give_up;
+            if overrides.coordination == Coordination::Requested && !view.is_failing_over() && !is_late {
+                (overrides.coordination, is_requested) = (Coordination::GivenUp, false);
+            }
             if is_requested && (is_late || !view.is_failing_over()) {
                 return Ok(());
             }

@@ -26,6 +26,20 @@ pub struct SentinelProbe {
     pub servers: Vec<SecretText>,
 }
 
+/// The probe `sentinel` with the keys that [`SentinelProbe`] cannot hold.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct AnnouncedProbe {
+    /// URLs of the region's servers, not of its sentinels: `redis://host:port` or `rediss://…`.
+    pub(crate) servers: Vec<SecretText>,
+    /// Name under which the sentinels monitor the master.
+    pub(crate) master: Option<String>,
+    /// URLs of the region's sentinels. With these and `master`, the probe also reports whether Sentinel sends the
+    /// clients to this region.
+    #[serde(default)]
+    pub(crate) sentinels: Vec<SecretText>,
+}
+
 /// `sentinel.promote` has one sentinel promote a replica in a region (`SENTINEL FAILOVER`). That needs no quorum, and
 /// it lasts when the other sentinels return. Done when Sentinel names a server of the region as the master, and that
 /// server has accepted a write. A fence of `sentinel.fence` is lifted.

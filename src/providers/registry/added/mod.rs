@@ -9,14 +9,17 @@ pub(super) mod rows;
 
 use std::sync::LazyLock;
 
+use self::rows::ProbeRow;
 use self::rows::{ActionRow, Rows};
 use crate::postgres::PostgresRecovery;
+use crate::redis::sentinel::AnnouncedProbe;
+use crate::sdk::config::additions::Added;
 use crate::sdk::config::additions::Addition;
 
 pub(super) static ADDED: LazyLock<Rows> = LazyLock::new(|| {
     let rows = Rows {
         actions: vec![ActionRow::keys::<PostgresRecovery>("postgres.restore_point_in_time", &["live", "ca_file"])],
-        probes: vec![],
+        probes: vec![ProbeRow::of::<AnnouncedProbe>("sentinel", Added::Keys(&["master", "sentinels"]))],
         receivers: vec![],
     };
     #[cfg(feature = "test-support")]
