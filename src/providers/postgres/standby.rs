@@ -128,8 +128,27 @@ pub(crate) async fn check_readiness(
         let hang_reason =
             commit_hang_reason(names.or(status.get(13)).unwrap_or_default(), status.get(14).unwrap_or_default());
         findings.push(Finding::from_problem(SUBJECT, Aspect::Serves, hang_reason));
+        findings.extend(name_unlogged_tables(session, deadline).await);
     }
     findings
+}
+
+/// Names the tables that no standby receives. Their owner has chosen that, so the finding is only a remark.
+async fn name_unlogged_tables(session: &Session, deadline: Instant) -> Option<Finding> {
+    let own = "SELECT (SELECT string_agg(name, ', ') FROM (SELECT oid::regclass::text AS name FROM pg_class \
+               WHERE relpersistence = 'u' AND relkind = 'r' ORDER BY 1 LIMIT 10) tables), \
+               has_function_privilege('pg_ls_dir(text, boolean, boolean)', 'EXECUTE')::text";
+    // Only their files show the unlogged tables of other databases.
+    let others = "SELECT string_agg('those of the database ' || quote_ident(datname), ', ') FROM pg_database \
+                  WHERE datname <> current_database() \
+                  AND EXISTS (SELECT FROM pg_ls_dir('base/' || oid, true, false) file WHERE right(file, 5) = '_init')";
+    let mut row = session.query_row(own, deadline).await.ok()?.into_iter();
+    let mut names = Vec::from_iter(row.next().flatten());
+    if row.next().flatten().as_deref() == Some("true") {
+        names.extend(session.query_row(others, deadline).await.into_iter().flatten().flatten());
+    }
+    let finding = Finding::ready("unlogged tables", Aspect::Exists);
+    (!names.is_empty()).then(|| finding.with("empty after any move", crate::sdk::failure::one_line(&names.join(", "))))
 }
 
 /// Checks that the server is a standby of the expected cluster.

@@ -173,6 +173,26 @@ async fn discard_gives_up_what_cannot_be_saved_and_an_empty_directory_is_copied(
 }
 
 #[tokio::test]
+async fn every_type_is_saved_and_copied_exactly() -> Result<()> {
+    use super::exact_copies::{EVERY_TYPE, describe};
+
+    let fixture = Fixture::start().await?;
+    fixture.strand(0).await?;
+    fixture.east.server.sql(&format!("{EVERY_TYPE}; DELETE FROM kinds.numbers WHERE id = 7")).await?;
+    fixture.west.sql(EVERY_TYPE).await?;
+    let stranded = describe(&fixture.east.server.url())?;
+    let (_, outputs) = complete(&fixture.rejoin(false), &fixture.east).await?;
+    let original = describe(&fixture.west.url())?;
+    eventually(WAIT_TIMEOUT, "the standby to replay", async || {
+        ensure!(describe(&fixture.east.server.url())? == original);
+        Ok(())
+    })
+    .await?;
+    assert_eq!(describe(&Postgres::from_directory(Path::new(&outputs["saved_to"])).await?.url())?, stranded);
+    Ok(())
+}
+
+#[tokio::test]
 async fn standby_of_a_third_region_is_only_repointed() -> Result<()> {
     let mut fixture = Fixture::start().await?;
     let options = StandbyOptions { name: Some("third".into()), ..StandbyOptions::default() };
@@ -215,6 +235,35 @@ async fn restarted_primary_takes_writes_only_if_no_peer_has_taken_over() -> Resu
     let (evidence, _) = complete(&fixture.rejoin(false), &fixture.east).await?;
     assert!(!evidence.contains("new copy"), "{evidence}{}", fixture.east.log());
     Ok(())
+}
+
+#[tokio::test]
+async fn clean_restart_keeps_unlogged_tables_and_a_former_primary_takes_no_write() -> Result<()> {
+    let mut fixture = Fixture::start().await?;
+    fixture.east.server.sql("CREATE UNLOGGED TABLE carts AS SELECT generate_series(1, 1000) id").await?;
+    fixture.east.server.stop().await?;
+    wait_for_log(&fixture, "keep its unlogged tables").await?;
+    fixture.east.server.restart().await?;
+    fixture.wait_until_writable().await?;
+    assert_eq!(fixture.east.server.value("SELECT count(*) FROM carts").await?, "1000");
+
+    eventually(WAIT_TIMEOUT, "the end of the hold", async || {
+        ensure!(!std::fs::read_to_string(fixture.east.path("data.failoverd-agent"))?.contains("is_held_by_settings"));
+        Ok(())
+    })
+    .await?;
+    fixture.east.wait_until_guarded().await?;
+    let (url, source) = (fixture.west.url(), fixture.east.server.url());
+    fixture.action_as("dr", "postgres.catch_up", json!({ "url": url, "source": source })).verify().await?;
+    fixture.east.server.stop().await?;
+    fixture.east.kill9();
+    fixture.west.promote().await?;
+    fixture.east.server.restart().await?;
+    assert!(fixture.east.server.sql("INSERT INTO carts VALUES (0)").await.is_err());
+    assert!(facts(&fixture.east.server).await?.has(Symptom::Held));
+    fixture.east.start_agent().await?;
+    wait_for_log(&fixture, "another region has taken over").await?;
+    complete(&fixture.rejoin(false), &fixture.east).await.map(drop)
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 mod agent;
 mod backups;
+mod exact_copies;
 mod fence;
 mod follow;
 mod promote;

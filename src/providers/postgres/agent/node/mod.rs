@@ -2,6 +2,7 @@
 
 mod archive;
 mod checks;
+mod clean_restart;
 mod isolation;
 mod lineage;
 mod monitor;
@@ -152,12 +153,19 @@ impl Node {
     /// Like [`Self::watch`]. Commits stop waiting for a synchronous standby that is gone for `asynchronous_after`.
     pub async fn watch_with(&self, asynchronous_after: Option<Duration>) {
         let release = Release::new(asynchronous_after, &self.last_acting_daemon);
-        let mut monitor = Monitor::new(&self.server, &self.state, &self.last_heartbeat, release);
-        loop {
-            if let Ok(_changing) = self.changes.try_lock() {
-                monitor.check().await;
+        let restart = clean_restart::CleanRestart::default();
+        let mut monitor = Monitor::new(&self.server, &self.state, &self.last_heartbeat, release, &restart);
+        let checks = async {
+            loop {
+                if let Ok(_changing) = self.changes.try_lock() {
+                    monitor.check().await;
+                }
+                tokio::time::sleep(CHECK_INTERVAL).await;
             }
-            tokio::time::sleep(CHECK_INTERVAL).await;
+        };
+        tokio::select! {
+            () = checks => {}
+            () = restart.watch(&self.server, &self.state) => {}
         }
     }
 

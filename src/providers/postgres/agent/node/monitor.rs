@@ -5,6 +5,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use super::archive::Handover;
+use super::clean_restart::{CleanRestart, is_stopping};
 use super::isolation::{Isolation, MAX_SILENCE};
 use super::lineage::check_not_behind;
 use super::peers::{Peers, Role};
@@ -15,6 +16,7 @@ use super::synchronized_slots;
 use super::synchronous::{self, Release};
 use crate::postgres::agent::protocol::{FenceState, ServerState};
 use crate::postgres::client::{Session, connect_unless_silent};
+use crate::postgres::replication::held::HELD_SETTING;
 use crate::postgres::replication::synchronous::StandbyNames;
 
 use crate::sdk::clients::Failure;
@@ -49,6 +51,7 @@ pub(super) struct Monitor<'a> {
     release: Release<'a>,
     archive: Handover<'a>,
     isolation: Isolation,
+    restart: &'a CleanRestart,
     /// The last message that was logged, so that it is not repeated.
     last_message: String,
 }
@@ -59,6 +62,7 @@ impl<'a> Monitor<'a> {
         state: &'a StateFile,
         last_heartbeat: &'a Mutex<Instant>,
         release: Release<'a>,
+        restart: &'a CleanRestart,
     ) -> Self {
         let (last_peer_contact, last_message) = (Instant::now(), String::new());
         Self {
@@ -76,6 +80,7 @@ impl<'a> Monitor<'a> {
             release,
             archive: Handover::new(server, state),
             isolation: Isolation::default(),
+            restart,
             last_message,
         }
     }
@@ -89,6 +94,8 @@ impl<'a> Monitor<'a> {
         }
         let result = match (&observed, &session) {
             _ if self.state.get().is_resuming => self.finish_restart(&observed).await,
+            (_, Some(_)) if is_stopping(self.server) => Ok(()),
+            (_, Some(session)) if self.state.get().is_held_by_settings => self.check_hold(session, &observed).await,
             (ServerState::Primary { read_only: false }, Some(session)) => self.check_primary(session).await,
             (ServerState::Primary { read_only: true }, Some(session))
                 if self.state.get().fence == Some(FenceState::SelfImposed) =>
@@ -123,6 +130,34 @@ impl<'a> Monitor<'a> {
         };
         self.state.update(|state| state.is_resuming = false);
         result
+    }
+
+    /// Ends the hold of a clean restart, or turns it into the usual guard.
+    async fn check_hold(&mut self, session: &Session, observed: &ServerState) -> Result<(), Failure> {
+        let state = self.state.get();
+        match observed {
+            ServerState::Primary { read_only: true } if state.fence.is_none() => {
+                return self.resume_if_confirmed(session, observed).await;
+            }
+            // Its role was confirmed, or it had read its settings before they changed.
+            ServerState::Primary { read_only: false } if state.fence.is_none() => {
+                self.server.lift_read_only(self.epoch()).await?;
+                self.server.guard()?;
+            }
+            ServerState::Primary { .. } if state.fence == Some(FenceState::Superseded) => {
+                self.server.restart_held().await?;
+            }
+            // It had read the signal before that was removed, and needs it to leave its recovery.
+            ServerState::Held | ServerState::Standby { source: None } if state.fence.is_none() => {
+                self.server.guard()?;
+                self.state.update(|state| state.fence = Some(FenceState::SelfImposed));
+            }
+            _ => {}
+        }
+        self.server.configure(HELD_SETTING, "off")?;
+        session.query("SELECT pg_reload_conf()", Instant::now() + QUERY_TIMEOUT).await.ok();
+        self.state.update(|state| state.is_held_by_settings = false);
+        Ok(())
     }
 
     async fn check_standby(&mut self, session: &Session, source: Option<&str>) -> Result<(), Failure> {
@@ -189,6 +224,9 @@ impl<'a> Monitor<'a> {
             self.last_streaming = None;
             tracing::info!("no daemon may change this primary, which from now on restarts as usual");
         }
+        if standbys > 0 || lock(self.last_heartbeat).elapsed() < MAX_SILENCE {
+            self.restart.allow(&names);
+        }
         self.release.check(session, &names).await?;
         if standbys == 0 || !(mode == Some(DaemonMode::Acting) || self.server.is_guarded()) {
             return Ok(());
@@ -247,7 +285,7 @@ impl<'a> Monitor<'a> {
     /// Lets a former primary take writes again if every peer confirms that none has taken over or has more WAL, or if
     /// it took them without that confirmation until a moment ago.
     async fn resume_if_confirmed(&mut self, session: &Session, observed: &ServerState) -> Result<(), Failure> {
-        let fence = self.state.get().fence;
+        let State { fence, is_held_by_settings, .. } = self.state.get();
         if !matches!(fence, None | Some(FenceState::SelfImposed)) {
             return Ok(());
         }
@@ -278,12 +316,15 @@ impl<'a> Monitor<'a> {
                 ));
             }
         }
-        if *observed == ServerState::Held {
+        if *observed == ServerState::Held || is_held_by_settings {
             check_not_behind(session, &self.server.settings.peers).await?;
         }
         tracing::info!("no peer has taken over: the server accepts writes again");
         self.last_peer_contact = Instant::now();
-        if fence.is_some() {
+        if is_held_by_settings {
+            self.server.guard()?;
+        }
+        if fence.is_some() || is_held_by_settings {
             self.server.lift_read_only(self.epoch()).await?;
         }
         if *observed == ServerState::Held {

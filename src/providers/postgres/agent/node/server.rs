@@ -182,10 +182,16 @@ impl Server {
 
     /// Writes a setting as `ALTER SYSTEM` does, whether or not the server runs.
     pub(super) fn configure(&self, name: &str, value: &str) -> Result<(), Failure> {
-        let quoted = value.replace('\\', "\\\\").replace('\'', "''").replace('\n', " ");
+        self.configure_all(&[(name, value)])
+    }
+
+    /// Writes several settings at once.
+    pub(super) fn configure_all(&self, settings: &[(&str, &str)]) -> Result<(), Failure> {
+        let quote = |value: &str| value.replace('\\', "\\\\").replace('\'', "''").replace('\n', " ");
         self.edit_settings(|text| {
-            let others = text.lines().filter(|line| line.split([' ', '=']).next() != Some(name));
-            others.flat_map(|line| [line, "\n"]).collect::<String>() + &format!("{name} = '{quoted}'\n")
+            let is_kept = |line: &&str| settings.iter().all(|(name, _)| line.split([' ', '=']).next() != Some(name));
+            let written = settings.iter().map(|(name, value)| format!("{name} = '{}'\n", quote(value)));
+            text.lines().filter(is_kept).map(|line| format!("{line}\n")).chain(written).collect()
         })
     }
 

@@ -33,6 +33,9 @@ pub(super) struct State {
     /// True while the agent restarts a held primary without its start guard.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_resuming: bool,
+    /// True while the settings of a fence take the place of the start guard.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_held_by_settings: bool,
     pub(super) job: Option<Job>,
     /// Identifies the content of the data directory that the job has saved.
     pub(super) saved_version: Option<String>,
