@@ -22,9 +22,18 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn main() -> ExitCode {
+    daemon::catch_early_signals();
     // All clients share one TLS provider. An error means that the same provider is already installed.
     let _installed = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let cli = CommandLine::from_arguments();
+    let is_lasting = matches!(
+        cli.verb,
+        AnyVerb::Released(CliCommand::Run { .. } | CliCommand::Witness { .. } | CliCommand::Agent { .. })
+    );
+    if is_lasting && let Some(exit) = daemon::supervise_as_process_one() {
+        let failure = |error| Failure::new(Exit::Failed, "runtime", format!("cannot start as process 1: {error}"));
+        return exit.unwrap_or_else(|error| failure(error).report(cli.global.json));
+    }
     let result = match &cli.verb {
         AnyVerb::Released(CliCommand::Run { alert_only }) => run(&cli.global, Mode::Daemon { alert_only: *alert_only }),
         AnyVerb::Released(CliCommand::Witness { name }) => run(&cli.global, Mode::Witness { name }),

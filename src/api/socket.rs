@@ -73,10 +73,17 @@ pub struct SocketPath {
     identity: (u64, u64),
 }
 
+impl SocketPath {
+    /// False once the socket has been removed or replaced.
+    pub(crate) fn is_intact(&self) -> bool {
+        file_identity(&self.path).is_ok_and(|current| current == self.identity)
+    }
+}
+
 impl Drop for SocketPath {
     fn drop(&mut self) {
         // A successor may already have bound the path, and its socket must stay.
-        if file_identity(&self.path).is_ok_and(|current| current == self.identity) {
+        if self.is_intact() {
             let _removed = fs::remove_file(&self.path);
         }
     }

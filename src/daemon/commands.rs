@@ -2,8 +2,9 @@
 
 use super::cluster::member::ClusterMember;
 use super::driver::EngineDriver;
-use super::handle::{ReplySender, Request};
+use super::handle::{DaemonHandle, ReplySender, Request};
 use super::voting::witness_poller::WitnessPoller;
+use crate::api::Handle;
 use crate::metrics::Metrics;
 use crate::readiness::PlannedRun;
 use crate::store::etcd::Reply;
@@ -50,9 +51,9 @@ impl<'a> Commands<'a> {
                 drop(reply.send(EventContext::from_ledger(engine.ledger(), &id, &page).map(Box::new)));
             }
             Request::Command { by, role, command, precheck, reply } => {
-                match precheck.and_then(|precheck| Some((precheck, PlannedRun::from_command(&command, engine, now)?))) {
-                    Some((precheck, run)) => drop(precheck.send(run)),
-                    None => self.on_command(by, role, command, reply)?,
+                match precheck.map(|precheck| (precheck, PlannedRun::all_of(&command, engine, now))) {
+                    Some((precheck, runs)) if !runs.is_empty() => drop(precheck.send(runs)),
+                    _ => self.on_command(by, role, command, reply)?,
                 }
             }
             // The event loop reloads by itself, and never passes this on.
@@ -101,13 +102,24 @@ impl<'a> Commands<'a> {
     }
 
     /// Handles SIGUSR1, which fails over `daemon.manual_scenario`.
-    pub(crate) fn on_failover_signal(&mut self) -> Result<(), JournalError> {
+    pub(crate) fn on_failover_signal(&mut self, handle: DaemonHandle) -> Result<(), JournalError> {
         let Some(scenario) = self.driver.engine().settings().manual_scenario.clone() else {
-            tracing::error!("SIGUSR1: daemon.manual_scenario is not set, so there is nothing to run");
-            let what = "failover: daemon.manual_scenario is not set".to_owned();
-            return self.audit_denied("signal SIGUSR1".into(), what);
+            return self.refuse_failover_signal("daemon.manual_scenario is not set");
         };
-        self.on_signal_command("SIGUSR1", OperatorCommand::Failover { scenario, allow_data_loss: None })
+        let (command, metrics) =
+            (OperatorCommand::Failover { scenario, allow_data_loss: None }, self.driver.metrics().clone());
+        // It takes the way of any other command, so that the move of a healthy service is checked first.
+        tokio::spawn(async move {
+            let name = command.name();
+            let reply = handle.submit("signal SIGUSR1".into(), Role::Approver, command).await;
+            log_signal_reply("SIGUSR1", name, &reply, &metrics);
+        });
+        Ok(())
+    }
+
+    pub(crate) fn refuse_failover_signal(&mut self, reason: &str) -> Result<(), JournalError> {
+        tracing::error!("SIGUSR1: {reason}, so it is refused");
+        self.audit_denied("signal SIGUSR1".into(), format!("failover: {reason}"))
     }
 
     /// Handles SIGUSR2, which pauses or resumes.

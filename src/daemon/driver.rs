@@ -6,9 +6,11 @@ use super::clock::Clock;
 use super::delivery::notices::NoticeDispatcher;
 use super::delivery::open_alerts::OpenAlerts;
 use super::delivery::route::Route;
+use super::drill_guard::Production;
 use super::executor::{CallResult, Executor, is_mutating};
 use super::pacing::Pacing;
 use super::probes;
+use super::readiness::move_checks::MoveChecks;
 use super::shared_attempts::Attempts;
 use super::systemd::Systemd;
 use super::telemetry::history::HistoryRecorder;
@@ -19,6 +21,7 @@ use super::telemetry::vote_log::VoteLog;
 use super::voting::ever_up::EverUp;
 use super::voting::vote_publisher::VotePublisher;
 use crate::metrics::Metrics;
+use crate::readiness::PlannedRun;
 use crate::store::etcd::Reply;
 use crate::store::journal::JournalStore;
 use kernel::engine::summaries::Summaries;
@@ -40,6 +43,7 @@ const MAX_SCENARIOS_UNQUEUED: usize = 500;
 pub(crate) struct Adapters {
     pub(crate) journal: Box<dyn JournalStore>,
     pub(crate) executor: Executor,
+    pub(crate) move_checks: MoveChecks,
     pub(crate) notices: NoticeDispatcher,
     pub(crate) alerts: OpenAlerts,
     pub(crate) attempts: Attempts,
@@ -172,6 +176,10 @@ impl EngineDriver {
     }
 
     fn observe(&mut self, mut event: SchedulerEvent, has_more: bool) -> Result<(), JournalError> {
+        // The last attempt of a probe that a reload has removed would bring its metrics back.
+        if matches!(&event, SchedulerEvent::Report(report) if self.engine.probe_index(&report.probe).is_none()) {
+            return Ok(());
+        }
         self.adapters.ever_up.review(&mut event, &self.engine.settings().probes);
         let now = self.now();
         let can_wait = match &event {
@@ -204,6 +212,11 @@ impl EngineDriver {
         // During shutdown the daemon exits once no call is in flight, so nothing may be left for a later write.
         let can_wait = has_more || (!is_shutting_down && self.pacing.is_batching(Instant::now()));
         self.enqueue_or_feed(self.now(), EngineEvent::Outcome { call, outcome, blocker }, can_wait)
+    }
+
+    /// Handles the result of checking a planned move. Those of a region's services share their evaluations.
+    pub(crate) fn on_move_checked(&mut self, result: EngineEvent) -> Result<(), JournalError> {
+        self.enqueue_or_feed(self.now(), result, self.pacing.is_batching(Instant::now()))
     }
 
     /// Does the periodic work: checks the clock, refreshes the status and flushes the recorders.
@@ -327,6 +340,9 @@ impl EngineDriver {
                 EngineEffect::Cancel(call) => self.adapters.executor.cancel(call),
                 EngineEffect::Pace { probe, fast } => self.adapters.attempts.set_pace(&probe, fast),
                 EngineEffect::HandOver { to, why: reason } => self.requested_transfer = Some((to, reason)),
+                EngineEffect::CheckMove { service, command } => {
+                    self.adapters.move_checks.start(service, PlannedRun::all_of(&command, &self.engine, self.now()));
+                }
                 EngineEffect::Reply(answer) => reply = Some(answer),
                 _ => {}
             }
@@ -340,7 +356,10 @@ impl EngineDriver {
         if records.iter().any(judges_drill) {
             self.publish_verified_backups();
         }
-        mutations.into_iter().for_each(|call| self.adapters.executor.start(call));
+        for call in mutations {
+            let production = Production::for_call(&self.engine, &call);
+            self.adapters.executor.start_beside(call, production);
+        }
         if self.pacing.record_change(is_significant, Instant::now()) {
             self.publish_status();
         }
@@ -428,6 +447,7 @@ impl EngineDriver {
     }
 
     fn restore_alerts(&mut self) {
+        self.adapters.metrics.follow_receivers(self.adapters.notices.routes().iter().map(|route| route.name.as_str()));
         self.adapters.notices.rank_severities(self.engine.settings());
         self.adapters.alerts.restore(&self.engine, self.clock.now(), &self.adapters.notices);
         // This process has loaded its configuration.

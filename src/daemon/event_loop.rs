@@ -12,7 +12,7 @@ use super::delivery::audit_anchors::AnchorSchedule;
 use super::delivery::fatal_alert::{FatalAlert, RECOVERED_AFTER};
 use super::driver::EngineDriver;
 use super::executor::CallResult;
-use super::handle::Request;
+use super::handle::{DaemonHandle, Request};
 use super::readiness::announced::AnnouncedFile;
 use super::readiness::monitor::ReadinessMonitor;
 use super::reload::loader::{Accepted, ConfigLoader};
@@ -52,6 +52,7 @@ pub(crate) struct Inputs {
     pub(crate) vote_requests: mpsc::Receiver<VoteRequest>,
     pub(crate) requests: mpsc::Receiver<Request>,
     pub(crate) readiness: mpsc::Receiver<Notice>,
+    pub(crate) checked_moves: mpsc::UnboundedReceiver<EngineEvent>,
     pub(crate) renewals: mpsc::Receiver<RenewalRequest>,
     pub(crate) reports: mpsc::Receiver<SchedulerEvent>,
 }
@@ -62,6 +63,7 @@ pub(crate) struct EventLoop {
     /// `None` if this daemon is not part of a cluster.
     pub(crate) member: Option<ClusterMember>,
     pub(crate) voting: VoteExchange,
+    pub(crate) handle: DaemonHandle,
     pub(crate) loader: ConfigLoader,
     pub(crate) reloader: Reloader,
     pub(crate) roles: RoleFollower,
@@ -90,6 +92,7 @@ enum LoopEvent {
     VoteRequest(VoteRequest),
     Request(Request),
     Readiness(Notice),
+    MoveChecked(Box<EngineEvent>),
     Renewal(RenewalRequest),
     Report(SchedulerEvent),
 }
@@ -113,6 +116,7 @@ impl EventLoop {
                 Some(vote_request) = inputs.vote_requests.recv() => LoopEvent::VoteRequest(vote_request),
                 Some(request) = inputs.requests.recv() => LoopEvent::Request(request),
                 Some(notice) = inputs.readiness.recv() => LoopEvent::Readiness(notice),
+                Some(result) = inputs.checked_moves.recv() => LoopEvent::MoveChecked(Box::new(result)),
                 Some(renewal) = inputs.renewals.recv() => LoopEvent::Renewal(renewal),
                 Some(report) = inputs.reports.recv() => LoopEvent::Report(report),
             };
@@ -177,6 +181,7 @@ impl EventLoop {
             LoopEvent::Renewal(reply) => drop(reply.send(self.voting.renew_certificates(driver.engine().settings()))),
             // Every member checks readiness, but only the leader notifies.
             LoopEvent::Readiness(notice) => driver.send_as_leader(notice)?,
+            LoopEvent::MoveChecked(result) => driver.on_move_checked(*result)?,
             LoopEvent::Tick => driver.feed(EngineEvent::Tick)?,
             LoopEvent::Publish => driver.publish_status(),
             LoopEvent::Heartbeat => self.on_heartbeat()?,
@@ -193,7 +198,13 @@ impl EventLoop {
             }
             LoopEvent::Request(Request::Reload(reply)) => self.reload(Some(reply)).await?,
             LoopEvent::Request(request) => self.commands().on_request(request)?,
-            LoopEvent::Signal(SignalAction::Failover) => self.commands().on_failover_signal()?,
+            LoopEvent::Signal(SignalAction::Failover) => {
+                let handle = self.handle.clone();
+                self.commands().on_failover_signal(handle)?;
+            }
+            LoopEvent::Signal(SignalAction::FailoverDuringStart) => {
+                self.commands().refuse_failover_signal("it came while the daemon was starting")?;
+            }
             LoopEvent::Signal(SignalAction::TogglePause) => self.commands().on_pause_signal()?,
             LoopEvent::Signal(SignalAction::Reload) => self.reload(None).await?,
             LoopEvent::Signal(SignalAction::Shutdown) => self.begin_shutdown()?,

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
+use super::drill_guard::Production;
 use crate::store::crash;
 use kernel::journal::state::ledger::Ledger;
 use kernel::model::{Applied, Blocker, CallId, CallOutcome, Epoch, Observed, Phase, StepCall, Verified};
@@ -101,6 +102,11 @@ impl Executor {
 
     /// Starts a call.
     pub(crate) fn start(&mut self, call: StepCall) {
+        self.start_beside(call, None);
+    }
+
+    /// Like [`Self::start`]. The call is refused if it would change `production`.
+    pub(super) fn start_beside(&mut self, call: StepCall, production: Option<Production>) {
         let (id, phase, is_local_work) = (call.call, call.phase, call.spec.works);
         let clients = Arc::clone(&self.clients);
         let authority = CallAuthority::issue(Arc::clone(&self.authority), Arc::clone(&self.kept));
@@ -111,6 +117,11 @@ impl Executor {
             let _disconnected = results.send(CallResult { call: id, outcome, blocker });
         };
         let task = tokio::spawn(with_urgency(call.urgency, async move {
+            if let Some(production) = production
+                && let Some(reason) = Box::pin(production.objection(&call.spec)).await
+            {
+                return (build_failure_outcome(call.phase, reason), None);
+            }
             let outcome = execute(call, clients, Arc::clone(&authority), progress).await;
             (outcome, authority.state.take_blocker())
         }));

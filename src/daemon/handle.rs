@@ -56,8 +56,8 @@ pub(crate) enum Request {
         by: String,
         role: Role,
         command: OperatorCommand,
-        /// If the command would start a run that needs a precheck, that run is sent here and nothing is executed.
-        precheck: Option<oneshot::Sender<PlannedRun>>,
+        /// If the command would start runs that need a precheck, they are sent here and nothing is executed.
+        precheck: Option<oneshot::Sender<Vec<PlannedRun>>>,
         reply: ReplySender,
     },
     Reload(ReloadSender),
@@ -95,7 +95,7 @@ impl DaemonHandle {
         by: String,
         role: Role,
         command: OperatorCommand,
-        precheck: Option<oneshot::Sender<PlannedRun>>,
+        precheck: Option<oneshot::Sender<Vec<PlannedRun>>>,
     ) -> Result<oneshot::Receiver<Result<Answer, Refusal>>, Refusal> {
         let (reply, receiver) = oneshot::channel();
         let sent = self.requests.send(Request::Command { by, role, command, precheck, reply }).await;
@@ -245,15 +245,14 @@ impl crate::api::Handle for DaemonHandle {
     }
 
     async fn submit(&self, by: String, role: Role, command: OperatorCommand) -> Result<Answer, Refusal> {
-        let (precheck, planned_run) = oneshot::channel();
+        let (precheck, planned_runs) = oneshot::channel();
         let precheck = (role >= command.rule().least).then_some(precheck);
         let mut reply = self.enqueue(by.clone(), role, command.clone(), precheck).await?;
         // Check readiness before the first change, not halfway through the run.
-        if let Ok(run) = planned_run.await {
-            let obstacles = self.readiness.obstacles(&run).await;
-            if !obstacles.is_empty() {
-                let refusal = not_ready(&command, &run.plan, &obstacles, &self.status.borrow());
-                self.audit_refused(by, format!("{} {}: {}", command.name(), run.plan, refusal.message));
+        if let Ok(runs) = planned_runs.await {
+            if let Some((plan, obstacles)) = self.readiness.first_obstacles(&runs).await {
+                let refusal = not_ready(&command, plan, &obstacles, &self.status.borrow());
+                self.audit_refused(by, format!("{} {plan}: {}", command.name(), refusal.message));
                 return Err(refusal);
             }
             reply = self.enqueue(by, role, command, None).await?;

@@ -10,6 +10,7 @@ mod clock;
 mod cluster;
 mod commands;
 mod delivery;
+mod drill_guard;
 mod driver;
 mod error;
 mod event_loop;
@@ -18,6 +19,7 @@ mod handle;
 mod open_files;
 mod pacing;
 mod probes;
+mod process_one;
 pub(crate) mod readiness;
 mod reload;
 mod servers;
@@ -33,6 +35,10 @@ mod witness;
 pub use cluster::join::etcd_settings;
 pub(crate) use delivery::address_book::AddressBook;
 pub use error::StartError;
+#[doc(hidden)]
+pub use process_one::supervise_as_process_one;
+#[doc(hidden)]
+pub use signals::catch_early_signals;
 pub use start::{RunOptions, run};
 pub use witness::run as run_witness;
 

@@ -26,9 +26,11 @@ use super::probes;
 use super::probes::ProbeSet;
 use super::readiness::announced::AnnouncedFile;
 use super::readiness::monitor::ReadinessMonitor;
+use super::readiness::move_checks::MoveChecks;
 use super::reload::loader::ConfigLoader;
 use super::reload::reloader::Reloader;
 use super::reload::roles::RoleFollower;
+use super::servers::control_socket::ControlSocket;
 use super::servers::{control, health};
 use super::signals::Signals;
 use super::systemd::Systemd;
@@ -42,7 +44,6 @@ use super::voting::cert_renewal::CertificateWatcher;
 use super::voting::ever_up::EverUp;
 use super::voting::exchange::VoteExchange;
 use super::voting::witness_poller::WitnessPoller;
-use crate::api::socket::SocketPath;
 use crate::config::api_load::region_outlooks;
 use crate::config::load::{LoadOptions, Loaded};
 use crate::config::raw::Vantages;
@@ -132,7 +133,7 @@ async fn set_up(
     report_source: ReportSource,
     socket_path: &Path,
     stop: &CancellationToken,
-) -> Result<(EventLoop, Inputs, SocketPath), StartError> {
+) -> Result<(EventLoop, Inputs, ControlSocket), StartError> {
     let file = &loaded.file;
     // Do what can fail first, and only then what other processes can observe.
     let state_path = file.local_state().ok_or_else(|| {
@@ -149,6 +150,7 @@ async fn set_up(
     // If targets have roles, the probes wait: only the journal knows their servers.
     let early_probes = loaded.role_source.is_none().then(|| start_probes(loaded)).transpose()?;
     let metrics = Metrics::new().map_err(StartError::configuration)?;
+    metrics.follow_settings(&loaded.settings);
     metrics.set_regions(&region_outlooks(loaded, &recovery_budgets(&loaded.settings)));
     let systemd = Systemd::from_env();
     let (state, replayed, systemd) = tokio::task::spawn_blocking(move || read_journal(locked, systemd))
@@ -173,6 +175,8 @@ async fn set_up(
         Reloader::start(loaded, options.alert_only, &clients, probes, report_source, &metrics, stop).await?;
     let mut engine = Engine::from_ledger(reloader.engine_settings(loaded), replayed.ledger, replayed.last, clock.now());
     engine.set_action_facts(providers::registry::action_facts(&clients));
+    engine.check_planned_moves();
+    engine.set_alert_only_flag(options.alert_only);
     let Backend { journal, authority, member, store_events, ballots, vote_requests } =
         open_backend(loaded, journal, authority, stop).await?;
     let (ballot_server, vote_publisher) = ballots.unzip();
@@ -195,6 +199,7 @@ async fn set_up(
         poller.presented(),
         stop.clone(),
     );
+    let (move_checks, checked_moves) = MoveChecks::new(readiness.clone());
     let roster = member.as_ref().map(ClusterMember::subscribe_to_roster);
     let status = StatusPublisher::new(status_tx, engine.ledger(), readiness.clone(), roster);
 
@@ -210,7 +215,7 @@ async fn set_up(
         state_path: state_file.clone(),
     };
     reloader.connect(file, &options.load, &handle, &metrics, stop).await?;
-    let socket = control::start(socket_path, handle, Arc::clone(reloader.gate()), &metrics, stop)?;
+    let socket = control::start(socket_path, handle.clone(), Arc::clone(reloader.gate()), &metrics, stop)?;
     health::start(file, &heartbeat, status_rx, &metrics, stop).await?;
     let signals = Signals::new().map_err(StartError::system("cannot listen to signals"))?;
     let (certificates, renewals) = CertificateWatcher::start(Vantages::from_file(file), options.load.user, stop);
@@ -218,6 +223,7 @@ async fn set_up(
     let adapters = Adapters {
         journal,
         executor,
+        move_checks,
         attempts,
         ever_up: EverUp::open(&state_file, &loaded.settings.probes),
         votes: vote_publisher,
@@ -238,6 +244,7 @@ async fn set_up(
         driver: EngineDriver::start(engine, clock, adapters)?,
         member,
         voting: VoteExchange::new(poller, ballot_server, certificates),
+        handle,
         loader,
         reloader,
         roles,
@@ -261,6 +268,7 @@ async fn set_up(
         vote_requests,
         requests,
         readiness: readiness_notices,
+        checked_moves,
         renewals,
         reports,
     };

@@ -165,7 +165,7 @@ impl Witness {
                 action = signals.next() => match action {
                     SignalAction::Shutdown => return,
                     SignalAction::Reload => self.reload().await,
-                    SignalAction::Failover | SignalAction::TogglePause => {
+                    SignalAction::Failover | SignalAction::FailoverDuringStart | SignalAction::TogglePause => {
                         tracing::warn!("a witness has nothing to fail over and nothing to pause");
                     }
                 },

@@ -26,6 +26,8 @@ impl Metrics {
 
     /// Replaces the availability of all witnesses, so that a witness removed from the configuration disappears.
     pub fn set_witnesses(&self, names: impl Iterator<Item = (String, bool)>) {
+        let names: Vec<_> = names.collect();
+        self.follow_witnesses(&names.iter().map(|(name, _)| name.as_str()).collect());
         self.0.events.witness_up.reset();
         for (name, up) in names {
             self.0.events.witness_up.with_label_values(&[&name]).set(i64::from(up));

@@ -9,6 +9,7 @@ mod declarations;
 mod escalation;
 mod events;
 mod family;
+mod labels;
 mod plans;
 mod probe_attempts;
 mod probes;

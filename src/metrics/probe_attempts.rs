@@ -54,6 +54,11 @@ impl AttemptCollector {
         }
     }
 
+    /// Forgets the probes that fail `test`.
+    pub(super) fn retain(&self, test: impl Fn(&ProbeName) -> bool) {
+        self.lock().retain(|probe, _| test(probe));
+    }
+
     fn lock(&self) -> MutexGuard<'_, HashMap<ProbeName, Box<ProbeStats>>> {
         lock(&self.table)
     }

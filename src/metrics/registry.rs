@@ -38,7 +38,9 @@ impl Metrics {
         collectors.push(Box::new(prometheus::process_collector::ProcessCollector::for_self()));
         let registry = Registry::new();
         collectors.into_iter().try_for_each(|collector| registry.register(collector))?;
-        Ok(Self(Arc::new(Inner { registry, status: Mutex::new(status), events, attempts, descriptions })))
+        let metrics = Self(Arc::new(Inner { registry, status: Mutex::new(status), events, attempts, descriptions }));
+        metrics.create_fixed_counters();
+        Ok(metrics)
     }
 
     /// Returns the description of each `failoverd_` metric, for the manual.

@@ -1,13 +1,14 @@
-//! The precheck of a run that an operator starts. It finds obstacles before anything is fenced.
+//! The precheck of a run that is planned, whoever starts it. It finds obstacles before anything is fenced.
 
 use kernel::model::{
     Arguments, Aspect, EffectKind, Finding, Health, Now, Plan, PlanName, RunKind, ScenarioSettings, Step,
 };
-use kernel::{Engine, OperatorCommand};
+use kernel::{Engine, OperatorCommand, OrderedMove};
 use providers::sdk::readiness::database::Question;
 use providers::sdk::readiness::{ACCEPT_AS, SIMULATED_FOR};
 
 /// A run that is checked before it starts.
+#[derive(Clone)]
 pub(crate) struct PlannedRun {
     pub(crate) plan: PlanName,
     pub(crate) parameters: Arguments,
@@ -19,11 +20,26 @@ pub(crate) struct PlannedRun {
 }
 
 impl PlannedRun {
-    /// Returns the run that a command would start. Returns `None` if it starts none, or one that must not wait: a
-    /// failover during an outage, or one that fences nothing.
+    /// Returns the runs that a command would start, for all services that move together. There are none for a move that
+    /// must not wait: a failover during an outage, or one that fences nothing.
     ///
     /// It reads the engine, because the published status can be seconds behind the state that the command will meet.
-    pub(crate) fn from_command(command: &OperatorCommand, engine: &Engine, now: Now) -> Option<Self> {
+    pub(crate) fn all_of(command: &OperatorCommand, engine: &Engine, now: Now) -> Vec<Self> {
+        let Some(own) = Self::from_command(command, engine, now) else { return Vec::new() };
+        let service = match command {
+            OperatorCommand::Switchover { service, .. } => service.as_ref(),
+            OperatorCommand::Failover { scenario, .. } | OperatorCommand::MoveAfter { scenario, .. } => {
+                engine.unhurried_failover(scenario).map(|scenario| &scenario.service)
+            }
+            _ => None,
+        };
+        let others = service.map(|service| engine.plans_moving_along(service, &own.plan)).unwrap_or_default();
+        let mut runs = vec![own.clone()];
+        runs.extend(others.into_iter().map(|plan| Self { plan: plan.clone(), ..own.clone() }));
+        runs
+    }
+
+    fn from_command(command: &OperatorCommand, engine: &Engine, now: Now) -> Option<Self> {
         let settings = engine.settings();
         let (plan, parameters, kind) = match command {
             OperatorCommand::Execute { plan, parameters, kind, anyway: false, .. } => (plan, parameters.clone(), *kind),
@@ -41,6 +57,20 @@ impl PlannedRun {
                 // The run itself waits until the standby has caught up.
                 let run = Self::new(plan, &Arguments::new(), RunKind::Graceful);
                 return Some(Self { guarded_aspects: &[Aspect::Fresh], is_switchover: true, ..run });
+            }
+            // One that waits for other services is checked at its turn.
+            OperatorCommand::MoveAfter { scenario, kind, allow_data_loss, after, .. } if after.is_empty() => {
+                let moved = settings.scenario(scenario)?;
+                if matches!(kind, OrderedMove::Failover | OrderedMove::GracefulFailover)
+                    && is_in_outage(engine, now, moved)
+                {
+                    return None;
+                }
+                let plan = match kind {
+                    OrderedMove::Failover | OrderedMove::GracefulFailover => &moved.plan,
+                    OrderedMove::Failback | OrderedMove::DiscardingFailback => &moved.failback,
+                };
+                return Self::from_command(&kind.command(scenario, plan.as_ref()?, *allow_data_loss), engine, now);
             }
             _ => return None,
         };
@@ -67,8 +97,9 @@ impl PlannedRun {
         match step.work.action().map(|spec| spec.effect) {
             // A standby that is weaker than its primary is still a way out.
             _ if finding.seen.contains_key(ACCEPT_AS) => true,
-            // Only the real call shows whether it is permitted.
-            _ if finding.seen.contains_key(SIMULATED_FOR) => true,
+            // Only the real call shows for certain whether it is permitted. A planned move must not find that out after
+            // its fence.
+            _ if finding.seen.contains_key(SIMULATED_FOR) => self.kind != RunKind::Graceful,
             // Being unprotected afterwards never blocks a move.
             _ if matches!(Question::of(finding), Some(Question::ServesOldPrimary | Question::RestartKeepsRole)) => true,
             // A switchover promises to lose nothing, which takes a fence that holds.

@@ -90,7 +90,7 @@ impl NoticeDispatcher {
         let retiring = futures::future::join_all(retired.map(|old| self.retire(old)).collect::<Vec<_>>());
         let retiring = tokio::time::timeout(RETIRE_TIMEOUT, retiring).map(drop).boxed().shared();
         tokio::spawn(retiring.clone());
-        abandon_removed_routes(&self.shared.outbox, &routes, &self.shared.metrics);
+        abandon_removed_routes(&self.shared.outbox, &routes);
         self.shared.update_abandoned_metrics();
         self.wakers = routes.iter().map(|route| (route.name.clone(), Arc::default())).collect();
         for route in &routes {
@@ -277,13 +277,12 @@ fn to_view(undelivered: Undelivered) -> NoticeView {
 }
 
 /// Abandons the pending notices of receivers that are no longer configured.
-fn abandon_removed_routes(outbox: &Mutex<dyn Outbox>, routes: &[Route], metrics: &Metrics) {
+fn abandon_removed_routes(outbox: &Mutex<dyn Outbox>, routes: &[Route]) {
     let mut outbox = lock(outbox);
     let mut abandon_all = || -> Result<(), JournalError> {
         for removed in outbox.waiting()?.iter().filter(|name| routes.iter().all(|route| route.name != **name)) {
             let notices = outbox.abandon(removed, "its receiver is no longer in the configuration")?;
             tracing::error!(route = %removed, notices, "undelivered: the receiver is no longer in the configuration");
-            metrics.notifications_undelivered(removed, 0);
         }
         Ok(())
     };

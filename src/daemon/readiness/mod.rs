@@ -3,6 +3,7 @@
 mod ability;
 pub(crate) mod announced;
 pub(super) mod monitor;
+pub(super) mod move_checks;
 mod receivers;
 mod renewals;
 mod results;

@@ -116,10 +116,16 @@ impl ReadinessMonitor {
         (monitor, notices)
     }
 
-    /// Returns the obstacles that would stop a run.
-    pub(crate) async fn obstacles(&self, run: &PlannedRun) -> Vec<String> {
+    /// Returns the first of the runs that would fail, with its obstacles. Every planned move passes here.
+    pub(crate) async fn first_obstacles<'a>(&self, runs: &'a [PlannedRun]) -> Option<(&'a PlanName, Vec<String>)> {
         let config = Arc::clone(&self.0.config.borrow());
-        self.0.evaluator.obstacles(&config, run, Instant::now() + PRECHECK_TIMEOUT).await
+        for run in runs {
+            let obstacles = self.0.evaluator.obstacles(&config, run, Instant::now() + PRECHECK_TIMEOUT).await;
+            if !obstacles.is_empty() {
+                return Some((&run.plan, obstacles));
+            }
+        }
+        None
     }
 
     /// Returns the importance of a notice that a plan is not ready or a service is unprotected.

@@ -108,6 +108,7 @@ impl Reloader {
         for warning in self.gate.reload(control::access_lists(&loaded.file)) {
             tracing::warn!("{warning}");
         }
+        driver.metrics().follow_settings(&loaded.settings);
         driver.metrics().set_regions(&region_outlooks(loaded, &recovery_budgets(&loaded.settings)));
         if StartupSettings::from_file(&loaded.file) != self.startup_settings {
             tracing::warn!(

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
 
+use super::control_socket::ControlSocket;
 use crate::api::auth::peer::{AccessLists, Gate};
+use crate::api::routes;
 use crate::api::serve::{ConnectionLimits, UnixSource, serve};
-use crate::api::{routes, socket};
 use crate::config::raw::File;
 use crate::daemon::error::StartError;
 use crate::daemon::handle::DaemonHandle;
@@ -37,9 +38,13 @@ pub(crate) fn start(
     gate: Arc<Gate>,
     metrics: &Metrics,
     stop: &CancellationToken,
-) -> Result<socket::SocketPath, StartError> {
-    let (listener, socket_guard) = socket::bind(path)?;
-    let router = routes::router(Arc::new(handle), Arc::clone(&gate), metrics.clone());
-    tokio::spawn(serve(UnixSource { listener, gate }, router, ConnectionLimits::default(), stop.clone()));
-    Ok(socket_guard)
+) -> Result<ControlSocket, StartError> {
+    let (router, stop) = (routes::router(Arc::new(handle), Arc::clone(&gate), metrics.clone()), stop.clone());
+    let mut serving = stop.child_token();
+    let serve_listener = move |listener| {
+        std::mem::replace(&mut serving, stop.child_token()).cancel();
+        let source = UnixSource { listener, gate: Arc::clone(&gate) };
+        tokio::spawn(serve(source, router.clone(), ConnectionLimits::default(), serving.clone()));
+    };
+    Ok(ControlSocket::bind(path, serve_listener)?)
 }

@@ -2,6 +2,7 @@
 
 pub(super) mod console;
 pub(super) mod control;
+pub(crate) mod control_socket;
 pub(super) mod health;
 pub(super) mod health_switches;
 pub(super) mod tcp;

@@ -96,11 +96,22 @@ impl Exec {
         let result = in_stage(Stage::Program, run(&program, &[], started + self.timeout)).await;
         let process =
             result.map_err(|failure| ProbeError::local(CauseKind::LocalResource, redactor.clean(&failure.reason)))?;
+        if has_failed_to_fork(&process) {
+            let reason = format!("{} could not start a process: this host is at a limit", program.argv[0]);
+            return Err(ProbeError::local(CauseKind::LocalResource, reason));
+        }
         Ok(match status_command(&self.command) {
             Some(status) => interpret_status(status, &process, &redactor, started.elapsed()),
             None => interpret(&self.command[0], &process, &redactor, started.elapsed()),
         })
     }
+}
+
+/// True if a shell has given up for want of a process. dash and BusyBox then exit with 2, which also means CRITICAL.
+fn has_failed_to_fork(process: &ExecOutput) -> bool {
+    let errors = process.err.text();
+    let messages = [": Cannot fork", ": can't fork", ": fork: Resource temporarily", ": fork: Cannot allocate"];
+    process.ending != Termination::Code(0) && messages.iter().any(|message| errors.contains(message))
 }
 
 /// Returns the command if it asks whether a process runs.

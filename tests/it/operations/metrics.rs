@@ -113,3 +113,32 @@ async fn ready_after_every_probe_is_observed() -> Result<()> {
     assert_eq!(shop.get("/nothing").await?.0, 404);
     Ok(())
 }
+
+/// `increase()` misses the event at which a counter first appears.
+#[tokio::test]
+async fn counters_of_the_rules_exist_from_the_start_and_leave_with_their_subject() -> Result<()> {
+    let extra_config = "[probes.extra]\nhttp.url = 'HOOKS/health'\n[notify.extra]\nwebhook.url = 'HOOKS/extra'\n";
+    let shop = Shop::open(ShopOptions { extra_config, ..ShopOptions::default() }).await?;
+    let mut daemon = shop.start().await?;
+    let scrape = wait_for_metrics(&shop, &["failoverd_probe_attempts_total{probe=\"extra\""]).await?;
+    let counter = regex::Regex::new(r"(failoverd_\w+_total)(?:\{([^}]*)\})?")?;
+    for file in ["alerts.yml", "recording.yml", "dashboard.json", "alerts.test.yml"] {
+        let text = std::fs::read_to_string(format!("{}/deploy/prometheus/{file}", env!("CARGO_MANIFEST_DIR")))?;
+        for read in counter.captures_iter(&text) {
+            let labels = read.get(2).map_or("", |labels| labels.as_str()).split(',').map(str::trim);
+            let fixed: Vec<&str> = labels.filter(|label| label.starts_with("result=\"")).collect();
+            let is_series = |line: &str| line.starts_with(&read[1]) && fixed.iter().all(|label| line.contains(label));
+            ensure!(scrape.lines().any(is_series), "{file} reads {}, which a fresh daemon lacks", &read[0]);
+        }
+    }
+    assert_contains(&scrape, &["failoverd_notifications_total{result=\"given_up\",route=\"extra\"} 0"]);
+
+    shop.configure(ShopOptions::default())?;
+    daemon.reload(SOON, "configuration reloaded").await?;
+    eventually(SOON, "the series to go", async || {
+        let scrape = shop.get("/metrics").await?.1;
+        ensure!(!scrape.contains("\"extra\""), "{scrape}");
+        Ok(())
+    })
+    .await
+}

@@ -1,6 +1,7 @@
 //! A real daemon on real Redis servers, whose stored state differs from the world.
 
 mod audit;
+mod data_safety;
 mod shop;
 
 use anyhow::Result;

@@ -8,7 +8,7 @@ use super::watch::{Until, start_run, watch};
 use crate::cli::context::{Context, confirm, now};
 use crate::cli::exit::{Exit, Failure, not_found, print_stderr};
 use crate::cli::options::{RegionArgs, region_as_destination, region_as_source};
-use crate::cli::render::operate::impact::{choices_of, format_impact, format_question, format_voters};
+use crate::cli::render::operate::impact::{choices_of, format_impact, format_question, format_undoing, format_voters};
 use crate::cli::render::style::sanitize;
 use crate::cli::service_names::failover_scenario;
 use kernel::model::{HumanDuration, ScenarioName};
@@ -89,6 +89,7 @@ pub(crate) async fn failover(context: &Context, args: &FailoverArgs) -> Result<(
             .into_iter()
             .flat_map(choices_of)
             .for_each(|choice| print_stderr(&format!("  choice       {choice}\n")));
+        print_stderr(&format_undoing(placement, Some(region), now()));
         let cost = match args.allow_data_loss {
             Some(loss) => format!(
                 "You give up the writes that only another region has: up to {loss}, or any amount if it is unknown."
@@ -107,6 +108,9 @@ pub(crate) async fn failover(context: &Context, args: &FailoverArgs) -> Result<(
         }
         name = scenario.name.clone();
         print_stderr(&format_impact(scenario, args.allow_data_loss, now(), &context.style));
+        if let Some(placement) = scenario.service.as_ref().and_then(|service| view.placement(service)) {
+            print_stderr(&format_undoing(placement, None, now()));
+        }
         format_question(scenario)
     };
     print_stderr(&format_voters(&view.vantages));

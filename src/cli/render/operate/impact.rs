@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use crate::cli::render::style::{Style, Tone, sanitize};
 use crate::cli::render::time::{format_span, timestamp};
 use kernel::model::{HumanDuration, Truth, WallTime};
-use kernel::report::view::{ChoiceView, ScenarioView, VantageView};
+use kernel::report::view::{ChoiceView, PlacementView, ScenarioView, VantageView};
 use kernel::wording::names::scenario_title;
 
 /// Formats the expected cost and risks of failing over.
@@ -55,6 +55,18 @@ pub(crate) fn format_impact(
         let _ = writeln!(text, "{}", style.paint(Tone::Warn, &line));
     }
     text
+}
+
+/// Returns a warning if moving the service to `to`, or else anywhere, would undo a move of the last day.
+pub(crate) fn format_undoing(placement: &PlacementView, to: Option<&str>, now: WallTime) -> String {
+    let is_recent = |since: &WallTime| now.since(*since) < std::time::Duration::from_hours(24);
+    match placement.since.filter(|since| is_recent(since) && to != Some(placement.active.as_str())) {
+        Some(since) => {
+            let (service, active, at) = (&placement.service, &placement.active, timestamp(now, since));
+            sanitize(&format!("  last move    {service} was moved to {active} {at}; this undoes that move")) + "\n"
+        }
+        None => String::new(),
+    }
 }
 
 /// Returns the sentences on the choices of the scenario's service, the cheapest first.

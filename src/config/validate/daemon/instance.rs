@@ -54,6 +54,16 @@ pub(super) fn validate(file: &File, names: &Names, report: &mut Report<'_>) {
             "write an absolute path: `/run/failoverd/failoverd.sock`",
         );
     }
+    // <https://man7.org/linux/man-pages/man7/unix.7.html>
+    let length = file.daemon.socket.as_os_str().len();
+    if length > 107 {
+        report.warn(
+            "bad_path",
+            &base.key("socket"),
+            format!("this path is too long: it has {length} bytes, and the daemon cannot bind one of more than 107"),
+            "choose a shorter one: `/run/failoverd/failoverd.sock`",
+        );
+    }
     if let Some(scenario) = &file.daemon.manual_scenario {
         let at = base.key("manual_scenario");
         match file.scenarios.get(scenario) {

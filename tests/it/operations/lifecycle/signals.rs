@@ -166,3 +166,87 @@ async fn a_second_term_does_not_wait() -> Result<()> {
     assert_contains(&daemon.stderr(), &["second termination signal"]);
     Ok(())
 }
+
+#[tokio::test]
+async fn signals_during_the_start_wait_or_are_refused() -> Result<()> {
+    let shop = Shop::open(ShopOptions { daemon: "manual_scenario = \"outage\"", ..ShopOptions::default() }).await?;
+    let mut daemon = shop.command(&["run"]).start()?;
+    // The handlers come first, and the runtime's threads only after the configuration is loaded.
+    fleet::eventually(SOON, "the handlers", async || {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", daemon.pid()))?;
+        let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:")).unwrap_or_default();
+        anyhow::ensure!(u64::from_str_radix(caught.trim(), 16)? & 1 << (Signal::USR2.as_raw() - 1) != 0);
+        Ok(())
+    })
+    .await?;
+    daemon.signal(Signal::STOP)?;
+    let is_starting = !shop.socket().exists();
+    daemon.signal(Signal::HUP)?;
+    if is_starting {
+        daemon.signal(Signal::USR1)?;
+    }
+    daemon.signal(Signal::CONT)?;
+    daemon.wait_log(SOON, "configuration reloaded").await?;
+    assert_eq!(daemon.stderr().contains("SIGUSR1: it came while the daemon was starting"), is_starting);
+    assert!(shop.client()?.runs().await?.is_empty());
+    stop(&mut daemon).await
+}
+
+#[tokio::test]
+async fn as_process_one_it_reaps_orphans_and_passes_signals_on() -> Result<()> {
+    let extra_config =
+        "[probes.slow]\nexec.command = ['/bin/sh', '-c', 'sleep 30 | cat']\ninterval = '300ms'\ntimeout = '100ms'\n";
+    let shop = Shop::open(ShopOptions { extra_config, ..ShopOptions::default() }).await?;
+    let unshare = fleet::process::Failoverd::new("unshare").args(["-pf", "--mount-proc", "--kill-child"]);
+    let mut outer = unshare.args([env!("CARGO_BIN_EXE_failoverd"), "run", "--config"]).arg(shop.config()).start()?;
+    fleet::eventually(SOON, "ten timeouts", async || {
+        let metrics = shop.get("/metrics").await?.1;
+        let count = metrics
+            .lines()
+            .find_map(|line| line.strip_prefix("failoverd_probe_duration_seconds_count{probe=\"slow\"} "));
+        anyhow::ensure!(count.unwrap_or("0").parse::<u32>()? >= 10);
+        Ok(())
+    })
+    .await?;
+    let children = |pid: i32| -> Result<Vec<i32>> {
+        let list = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children"))?;
+        Ok(list.split_whitespace().flat_map(str::parse).collect())
+    };
+    let first = children(outer.pid())?[0];
+    assert!(children(first)?.len() < 6, "{:?}", children(first)?);
+    rustix::process::kill_process(rustix::process::Pid::from_raw(first).expect("a process"), Signal::TERM)?;
+    assert!(outer.wait_exit(SOON).await?.success());
+    assert!(!shop.socket().exists(), "it has shut down in order");
+    Ok(())
+}
+
+#[tokio::test]
+async fn removed_socket_is_bound_again_unless_another_process_has_it() -> Result<()> {
+    use std::os::unix::fs::PermissionsExt;
+
+    let shop = Shop::open(ShopOptions::default()).await?;
+    let mut daemon = shop.start().await?;
+    let theirs = shop.dir().join("theirs.sock");
+    let listener = std::os::unix::net::UnixListener::bind(&theirs)?;
+    std::fs::rename(&theirs, shop.socket())?;
+    daemon.wait_log(SOON, "this daemon has lost its socket").await?;
+    drop(listener);
+    daemon.wait_log(SOON, "is bound again").await?;
+    assert_eq!(shop.socket().metadata()?.permissions().mode() & 0o777, 0o666);
+    shop.run_ok(&["status"]).await?;
+    stop(&mut daemon).await?;
+    assert!(!shop.socket().exists());
+    Ok(())
+}
+
+#[tokio::test]
+async fn alert_only_flag_is_named_and_no_mode_is_stored() -> Result<()> {
+    let shop = Shop::open(ShopOptions::default()).await?;
+    let _daemon = shop.wait_until_up(shop.command(&["run", "--alert-only"]).start()?).await?;
+    for command in [&["mode", "approve"][..], &["failover", "outage", "--yes"], &["status"]] {
+        let output = shop.run(command).await?;
+        assert_contains(&(output.stdout + &output.stderr), &["--alert-only"]);
+    }
+    assert!(shop.journal()?.iter().all(|record| !matches!(record.entry, JournalEntry::ModeSet { .. })));
+    Ok(())
+}

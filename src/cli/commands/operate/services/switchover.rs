@@ -9,6 +9,7 @@ use crate::cli::commands::operate::watch::{Until, watch};
 use crate::cli::context::{Context, confirm};
 use crate::cli::exit::{Exit, Failure, print_stderr};
 use crate::cli::options::{RegionArgs, region_as_source};
+use crate::cli::render::operate::impact::format_undoing;
 use crate::cli::render::style::sanitize;
 use kernel::OperatorCommand;
 use kernel::model::{Readiness, RegionName, ServiceName};
@@ -64,6 +65,9 @@ pub(crate) async fn switchover(context: &Context, args: &SwitchoverArgs) -> Resu
         let status = context.client.status().await?;
         let moved: Vec<_> = status.placements.iter().filter(|placement| args.moves(placement)).collect();
         warn_of_costs(context, &status, &moved).await?;
+        if let [placement] = moved[..] {
+            print_stderr(&format_undoing(placement, args.to.as_deref(), status.at));
+        }
         let targets = moved.iter().filter_map(|placement| {
             let to = args.to.as_deref().unwrap_or(placement.target.as_str());
             placement.standbys.iter().find(|standby| standby.region.as_str() == to)
