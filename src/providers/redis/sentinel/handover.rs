@@ -106,6 +106,11 @@ async fn link_age(replica: &SecretText, deadline: Instant) -> Option<Duration> {
     link.split_whitespace().find_map(|field| field.strip_prefix("age=")?.parse().ok()).map(Duration::from_secs)
 }
 
+/// True if the server has been a replica for so short a time that a sentinel may not have seen it as one.
+pub(super) async fn is_newly_linked(replica: &SecretText, deadline: Instant) -> bool {
+    link_age(replica, deadline).await.is_some_and(|age| age < ROLE_NOTICED)
+}
+
 /// Waits until the foremost replica of a region is close behind the master, and is known to be a replica.
 pub(super) struct CatchUp(pub(super) SentinelCatchUp);
 
@@ -125,7 +130,7 @@ impl TryAction for CatchUp {
         let Some(master) = source.master() else {
             return Ok(Verified::NotYet { evidence: "no server in `source` is a master".into() });
         };
-        if link_age(&region.foremost.url, deadline).await.is_some_and(|age| age < ROLE_NOTICED) {
+        if is_newly_linked(&region.foremost.url, deadline).await {
             let evidence = "it has only just become a replica, and a sentinel could undo its promotion".into();
             return Ok(Verified::NotYet { evidence });
         }

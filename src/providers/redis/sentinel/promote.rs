@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use redis::{Cmd, cmd};
 use serde_json::Value;
 
+use super::handover::is_newly_linked;
 use super::region::{Region, Server};
 use super::settings::SentinelPromote;
 use super::view::{View, sentinel_command};
@@ -311,8 +312,11 @@ impl TryAction for Promote {
             Err(error) => Some(error.to_string()),
             Ok(_) => (!target.is_linked).then(|| format!("{} does not replicate from the master", target.name())),
         };
+        // Sentinel has yet to see a replica that has just restarted. A switchover waits for that before its fence.
+        let is_new = view.replica(&target.run_id).is_none() && is_newly_linked(&target.url, deadline).await;
+        let unselectable = if is_new { None } else { selection_problem(&view, &target) };
         let mut findings = vec![
-            Finding::from_problem(name, Aspect::Matches, selection_problem(&view, &target)),
+            Finding::from_problem(name, Aspect::Matches, unselectable),
             Finding::from_problem(name, Aspect::Fresh, stale).with_measurement("offset", target.offset),
         ];
         let mut check = Check::new(&target.url, deadline);

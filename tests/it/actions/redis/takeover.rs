@@ -128,3 +128,28 @@ async fn fence_under_sentinel_is_lifted_before_and_after_the_other_side_was_prom
     promote(0, 8).run().await?;
     group.servers[0][0].call(&["SET", "key", "1"]).await
 }
+
+#[tokio::test]
+async fn valkey_hands_over_without_a_copy_and_the_probe_shows_who_is_announced() -> Result<()> {
+    let group = SentinelGroup::start(Product::Valkey, 1, 5000).await?;
+    let params = |region: usize| {
+        let (server, sentinel) = (&group.servers[region][0], &group.sentinels[region][0]);
+        json!({ "master": MASTER, "servers": [server.url(Location::Inside)], "sentinels": [sentinel.url(Location::Inside)] })
+    };
+    let announcement =
+        async |region| expect_facts(&build_probe(json!({ "sentinel": params(region) }))).await.announcement;
+    let first = announcement(0).await.expect("the master is announced");
+    assert!(first.has_majority);
+    assert_eq!(announcement(1).await, None);
+
+    action("sentinel.promote", params(1)).with_timeout(WAIT_TIMEOUT * 3).run().await?;
+    eventually(WAIT_TIMEOUT * 3, "the old master to follow", async || {
+        ensure!(group.servers[0][0].reports("master_link_status:up").await?);
+        Ok(())
+    })
+    .await?;
+    assert!(group.servers[1][0].reports("sync_full:0").await?);
+    assert!(announcement(1).await.is_some_and(|second| second.epoch > first.epoch));
+    assert_eq!(announcement(0).await, None);
+    Ok(())
+}
