@@ -146,13 +146,12 @@ fn report_saved_writes(
         }
         return;
     };
-    // The fence before this reprotect has paged about the same copies.
-    let listed = direction.roles(cx.journal.ledger()).saved_copies;
-    let is_from_fence = |copy: &SavedCopy| {
-        let is_fence = |run: &RunId| cx.journal.ledger().runs.get(run).is_some_and(|run| !run.is_reprotect());
-        listed.iter().any(|other| other.place == copy.place && is_fence(&other.run))
-    };
-    let has_paged = !copies.is_empty() && copies.iter().all(is_from_fence);
+    // A fence since the last move has paged about the same writes.
+    let roles = direction.roles(cx.journal.ledger());
+    let has_paged = roles.saved_copies.iter().any(|copy| {
+        let is_fence = cx.journal.ledger().runs.get(&copy.run).is_some_and(|run| !run.is_reprotect());
+        is_fence && copy.region == direction.pair.to && Some(copy.saved_at) >= roles.moved_at
+    });
     list_copies(cx, now, direction, copies.clone());
     if *has_writes && !has_paged {
         page_about_leftovers(cx, now, direction, run, &ServiceFact::WritesSaved { report, run });

@@ -58,3 +58,16 @@ fn running_reprotect_is_announced_as_unprotected() {
     let notices = times.map(|now| announcer.update(now, &protection, Importance::Info)).concat();
     assert_eq!(notices[0].subject, "shop is unprotected: a is being made a standby of b");
 }
+
+#[test]
+fn standby_is_kept_when_a_restored_primary_has_overtaken_it_unseen() {
+    let mut case = Case::new(Setup::default());
+    case.run_for(60);
+    case.given("daemon is isolated");
+    case.run_for(10);
+    case.restore_disk(SHOP, A);
+    case.run_for(800);
+    case.given("daemon is connected");
+    case.expect_no_run(300);
+    assert!(case.reason().is_some(), "{}", case.trace());
+}
