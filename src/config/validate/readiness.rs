@@ -32,7 +32,9 @@ pub fn validate(file: &File, names: &Names, report: &mut Report<'_>) {
     }
     for (host, region) in &table.places {
         let at = at.key("places").key(host);
-        if region != ANYWHERE && !names.regions.contains(region) {
+        // The daemon may stand in a third region, which nothing else names.
+        let is_own = file.daemon.failure_domain.as_deref().is_some_and(|own| own.split('.').next() == Some(region));
+        if region != ANYWHERE && !is_own && !names.regions.contains(region) {
             let candidates = names.regions.iter().map(String::as_str).chain([ANYWHERE]);
             report.error(
                 "unknown_name",

@@ -5,10 +5,14 @@ use std::time::Duration;
 
 use crate::decide::guards::admit::{Occasion, Request, admit};
 use crate::journal::state::ledger::Ledger;
-use crate::model::{Arguments, Now, PlanName, Purpose, RunId, RunKind, ScenarioSettings, WallTime};
+use crate::model::{
+    Arguments, Importance, NoticeKind, Now, PlanName, Purpose, RunId, RunKind, ScenarioSettings, WallTime,
+};
+use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 use crate::run::drills::start::synthetic_scenario;
 use crate::run::start::{NewRun, bind_plan, start_plan};
+use crate::wording::DaemonFact;
 
 /// The time for which a run lets a drill finish. Starting ends the drill.
 const MAX_WAIT_FOR_DRILL: Duration = Duration::from_hours(1);
@@ -24,6 +28,7 @@ pub(crate) fn run_scheduled_plans(cx: &mut RunContext<'_>, now: Now) {
         if due.filter(|due| *due <= now.wall).and_then(|due| start(cx, now, name, due)).is_some() {
             due = schedule.next_after(now.wall, &[]);
             cx.runs.drill_schedule.plans.insert(name.clone(), due);
+            cx.runs.drill_schedule.overdue_plans.remove(name);
         }
         let next = due.map(|due| if due <= now.wall { now.mono + RETRY_INTERVAL } else { now.mono_of(due) });
         wake = wake.into_iter().chain(next).min();
@@ -44,7 +49,18 @@ fn start(cx: &mut RunContext<'_>, now: Now, name: &PlanName, due: WallTime) -> O
     }
     let synthetic = synthetic_scenario(cx.settings, cx.settings.plan(name)?);
     let scenario = &ScenarioSettings { service: name.as_str().into(), ..synthetic };
-    let admitted = admit(cx.inputs(), now, Request::new(Occasion::Schedule, scenario)).ok()?;
+    let admitted = match admit(cx.inputs(), now, Request::new(Occasion::Schedule, scenario)) {
+        Ok(admitted) => admitted,
+        Err(reason) => {
+            // A short hold, as just after a start, is no news. A backup that nobody takes is.
+            if now.wall.since(due) >= RETRY_INTERVAL && cx.runs.drill_schedule.overdue_plans.insert(name.clone()) {
+                let subject =
+                    DaemonFact::ScheduledPlanHeld { plan: name.as_str(), reason: &reason.to_string() }.subject();
+                cx.notify(now, NoticeKind::Daemon, Importance::Info, None, subject);
+            }
+            return None;
+        }
+    };
     let plan = bind_plan(cx.settings, Some(name), &Arguments::new())?;
     start_plan(
         cx,

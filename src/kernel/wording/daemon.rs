@@ -16,6 +16,7 @@ pub(crate) enum DaemonFact<'a> {
     IncidentOrphaned { incident: &'a IncidentId },
     CommitsFlow { probe: &'a ProbeName },
     NeedsFurtherApprover { change: &'a str, state: &'a str },
+    ScheduledPlanHeld { plan: &'a str, reason: &'a str },
 }
 
 impl DaemonFact<'_> {
@@ -42,6 +43,9 @@ impl DaemonFact<'_> {
             ),
             Self::IncidentOrphaned { incident } => format!("{incident}: {}", Closure::ScenarioRemoved),
             Self::CommitsFlow { probe } => format!("{probe}: commits no longer hang"),
+            Self::ScheduledPlanHeld { plan, reason } => {
+                format!("the scheduled plan {plan} is due, and does not run: {reason}")
+            }
             Self::NeedsFurtherApprover { change, state } => format!("{change}, by hand: {state}"),
         })
     }

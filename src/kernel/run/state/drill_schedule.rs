@@ -1,6 +1,6 @@
 //! The due times of scheduled drills and plans.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::{MonoTime, PlanName, WallTime};
 
@@ -23,6 +23,9 @@ pub(crate) struct DrillScheduler {
     /// The time at which a plan is next due, or tried again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) plan_wake: Option<MonoTime>,
+    /// The scheduled plans that are reported as overdue, until they start.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) overdue_plans: BTreeSet<PlanName>,
 }
 
 #[derive(Clone, Copy, Debug, Default, serde::Serialize, serde::Deserialize)]

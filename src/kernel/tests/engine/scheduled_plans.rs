@@ -59,3 +59,12 @@ fn failover_and_backups_do_not_wait_for_each_other() {
     harness.run_for(300);
     assert_eq!(backups(&harness), 2);
 }
+
+#[test]
+fn plan_that_is_held_back_is_reported_once() {
+    let mut harness = with_backups();
+    harness.command(Command::Pause).unwrap();
+    harness.run_for(1200);
+    let reports = harness.notices.iter().filter(|notice| notice.subject.contains("backup is due, and does not run"));
+    assert_eq!((reports.count(), backups(&harness)), (1, 0));
+}

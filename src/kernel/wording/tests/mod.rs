@@ -265,6 +265,7 @@ fn about_the_daemon() -> String {
         IncidentOrphaned { incident: &"INC-20261230-001".into() },
         CommitsFlow { probe: &"shop-db-east".into() },
         NeedsFurtherApprover { change: "mode auto", state: "not done yet" },
+        ScheduledPlanHeld { plan: "take-backup", reason: "paused by ann" },
     ];
     render(include_str!("../daemon.rs"), "DaemonFact", &facts, |fact| fact.subject().into_line())
 }

@@ -18,6 +18,13 @@ const OPERATION: &str = "iam SimulatePrincipalPolicy";
 /// The results that one page has by default.
 const RESOURCES_PER_CALL: usize = 100;
 
+/// The keys that a request has only if the condition of its permission names them.
+const KEYS_OF_SINGLE_ACTIONS: [&str; 2] = ["aws:TagKeys", "route53:ChangeResourceRecordSets"];
+/// The prefixes of the keys that describe the caller or the network, whichever service is called.
+/// <https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_condition-keys.html>
+const PREFIXES_OF_ANY_REQUEST: [&str; 9] =
+    ["aws", "codebuild", "ec2", "glue", "identitystore", "lambda", "saml", "ssm", "sts"];
+
 /// The daemon's IAM identity.
 struct Principal {
     arn: String,
@@ -91,6 +98,7 @@ async fn simulate_one(
     let request = request.set_context_entries(Some(context));
     let reader = clients.reader(LimitedApi::global("iam"), OPERATION, &scope, Batching::IfAllowed { from: 2 });
     let evaluation = reader.get(&resource.name, deadline, request, simulate_batch).await?;
+    let evaluation = evaluation.map(|evaluation| evaluation.for_need(need));
     Ok(to_finding(&need.action, &resource, evaluation.as_ref(), &principal.arn))
 }
 
@@ -112,7 +120,7 @@ async fn simulate_batch(
 #[derive(Clone)]
 struct Evaluation {
     decision: PolicyEvaluationDecisionType,
-    missing_context: String,
+    missing_context: Vec<String>,
     is_denied_by_organization: bool,
 }
 
@@ -126,9 +134,28 @@ impl Evaluation {
         let organization = result.organizations_decision_detail();
         Some(Self {
             decision: own.map_or(result.eval_decision(), |own| own.eval_resource_decision()).clone(),
-            missing_context: missing.unwrap_or(result.missing_context_values()).join(", "),
+            missing_context: missing.unwrap_or(result.missing_context_values()).to_vec(),
             is_denied_by_organization: organization.is_some_and(|detail| !detail.allowed_by_organizations()),
         })
+    }
+
+    /// Drops the missing keys that the real call lacks too. IAM lists those of all statements in the role's policies, so
+    /// without this any condition anywhere would excuse every denial.
+    /// <https://github.com/boto/boto3/issues/3111>
+    fn for_need(mut self, need: &AwsPermission) -> Self {
+        let service = need.action.split(':').next().unwrap_or_default();
+        let operators = need.condition.iter().filter_map(|condition| condition.as_object()).flatten();
+        let own_keys: Vec<&String> =
+            operators.filter_map(|(_, keys)| keys.as_object()).flatten().map(|(key, _)| key).collect();
+        self.missing_context.retain(|key| {
+            let prefix = key.split(':').next().unwrap_or_default();
+            if KEYS_OF_SINGLE_ACTIONS.iter().any(|start| key.starts_with(start)) {
+                return own_keys.contains(&key);
+            }
+            // An identity provider's keys begin with its host name.
+            prefix == service || prefix.contains('.') || PREFIXES_OF_ANY_REQUEST.contains(&prefix)
+        });
+        self
     }
 }
 
@@ -171,7 +198,7 @@ fn to_finding(action: &str, resource: &Resource<'_>, evaluation: Option<&Evaluat
     use PolicyEvaluationDecisionType::{Allowed, ExplicitDeny, ImplicitDeny};
     let (aspect, name) = (Aspect::Permitted, &resource.name);
     let decision = evaluation.map(|evaluation| &evaluation.decision);
-    let missing = evaluation.map_or("", |evaluation| &evaluation.missing_context);
+    let missing = evaluation.map(|evaluation| evaluation.missing_context.join(", ")).unwrap_or_default();
     let finding = match decision {
         Some(Allowed) => Finding::ready(action, aspect),
         Some(ImplicitDeny | ExplicitDeny) if !resource.is_exact => Finding::unknown(
@@ -227,6 +254,22 @@ mod tests {
             ["shop", "cart"].map(|name| Evaluation::of(name, &results).unwrap().decision),
             [Allowed, ImplicitDeny]
         );
+    }
+
+    #[test]
+    fn conditions_of_other_statements_excuse_no_denial() {
+        let keys =
+            ["aws:TagKeys", "route53:ChangeResourceRecordSetsActions", "s3:prefix", "rds:db-tag/team", "aws:SourceVpc"];
+        let evaluation = Evaluation {
+            decision: PolicyEvaluationDecisionType::ImplicitDeny,
+            missing_context: keys.map(str::to_owned).to_vec(),
+            is_denied_by_organization: false,
+        };
+        let mut need =
+            AwsPermission { action: "rds:PromoteReadReplica".into(), on: None, condition: None, dispensable: false };
+        assert_eq!(evaluation.clone().for_need(&need).missing_context, keys[3..]);
+        need.condition = Some(serde_json::json!({ "ForAllValues:StringEquals": { "aws:TagKeys": ["a"] } }));
+        assert_eq!(evaluation.for_need(&need).missing_context, [keys[0], keys[3], keys[4]]);
     }
 
     #[test]
