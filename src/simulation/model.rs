@@ -92,8 +92,6 @@ pub(crate) struct Model {
     pub(super) role_source: Option<Arc<RoleSource>>,
     pub(super) layout: Layout,
     pub(super) has_heartbeat: bool,
-    /// The receiver that stands in for each receiver that has a fallback.
-    pub(super) fallbacks: HashMap<String, String>,
     /// The scenarios whose plan sends the clients to the lost region, each with a description.
     pub(super) misrouted: HashMap<ScenarioName, String>,
     /// The same for those whose plan leaves them there.
@@ -125,12 +123,6 @@ impl Model {
             role_source: loaded.role_source.clone(),
             layout: locator.layout(),
             has_heartbeat: loaded.file.heartbeat.is_some(),
-            fallbacks: loaded
-                .file
-                .notify
-                .iter()
-                .filter_map(|(name, own)| Some((name.clone(), own.fallback.clone()?)))
-                .collect(),
             misrouted: scenarios()
                 .filter_map(|own| Some((own.name.clone(), locator.misrouted_traffic(own)?)))
                 .collect(),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::fallback::Fallback;
 use super::route::{ReceiverKind, Route, receivers_of};
 use crate::config::raw::File;
 use kernel::model::Notice;
@@ -26,7 +27,7 @@ impl AddressBook {
             min_importance: receiver.from.unwrap_or(NotifyFrom::Page),
             kind: if receiver.reports { ReceiverKind::Reports } else { ReceiverKind::Channel },
             audience: receiver.audience(),
-            fallback: None,
+            fallback: Fallback::of(file, name),
             destination: String::new(),
             console: None,
             notifier: Arc::new(Discard),
@@ -40,5 +41,10 @@ impl AddressBook {
 
     pub(crate) fn receivers_of(&self, notice: &Notice) -> Vec<String> {
         receivers_of(&self.0, notice).into_iter().map(|route| route.name.clone()).collect()
+    }
+
+    /// Returns the receiver that gets a notice which `name` cannot take.
+    pub(crate) fn fallback_for(&self, name: &str, notice: &Notice) -> Option<&str> {
+        self.0.iter().find(|route| route.name == name)?.fallback_for(notice)
     }
 }

@@ -4,6 +4,7 @@ pub(super) mod address_book;
 pub(super) mod alert_copies;
 pub(super) mod audit_anchors;
 pub(super) mod digest;
+mod fallback;
 pub(super) mod fatal_alert;
 pub(super) mod notices;
 mod on_call;

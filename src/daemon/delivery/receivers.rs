@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use sha2::{Digest, Sha256};
 
+use super::fallback::Fallback;
 use super::report_upload::{ReportSource, ReportUploader};
 use super::route::{ReceiverKind, Route};
 use super::unready::add_unready_plans;
@@ -64,7 +65,7 @@ pub(crate) fn build_routes(
                 }),
                 audience: route.audience(),
                 console: access.as_ref().map(|access| access.url.clone()),
-                fallback: route.fallback.clone(),
+                fallback: Fallback::of(file, name),
                 destination: format!("{:02x?}", &Sha256::digest(destination.to_string())[..]),
             }),
             Err(error) => errors.push((name.clone(), error.to_string())),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::fallback::Fallback;
 use super::on_call::add_manual_section;
 use kernel::model::{AlertStatus, Audience, Importance, Notice, NoticeKind};
 use providers::notify::NotifyFrom;
@@ -29,7 +30,7 @@ pub(crate) struct Route {
     pub(crate) min_importance: NotifyFrom,
     pub(crate) kind: ReceiverKind,
     pub(crate) audience: Audience,
-    pub(crate) fallback: Option<String>,
+    pub(crate) fallback: Option<Fallback>,
     /// A hash of the parameters that determine where a pager's alerts are open.
     pub(crate) destination: String,
     /// The URL of the console, if there is one.
@@ -45,6 +46,10 @@ impl Route {
 
     pub(super) fn is_pager(&self) -> bool {
         matches!(self.kind, ReceiverKind::Pager | ReceiverKind::Alertmanager)
+    }
+
+    pub(super) fn fallback_for(&self, notice: &Notice) -> Option<&str> {
+        self.fallback.as_ref().filter(|fallback| fallback.takes(notice)).map(Fallback::name)
     }
 
     /// Returns true if the notice names this receiver or names none.

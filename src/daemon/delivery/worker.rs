@@ -128,7 +128,7 @@ impl DeliveryWorker {
     pub(super) fn new(route: Route, shared: Arc<Shared>, wakers: &BTreeMap<String, Arc<Notify>>) -> Self {
         Self {
             waker: wakers.get(&route.name).cloned().unwrap_or_default(),
-            fallback_waker: route.fallback.as_ref().and_then(|fallback| wakers.get(fallback)).cloned(),
+            fallback_waker: route.fallback.as_ref().and_then(|fallback| wakers.get(fallback.name())).cloned(),
             limiter: RateLimiter::direct(Quota::per_second(shared.timing.rate).allow_burst(BURST)),
             failures: 0,
             handed_over: 0,
@@ -400,7 +400,7 @@ impl DeliveryWorker {
     }
 
     fn hand_over(&self, item: &OutboxItem, reason: &str) -> Result<(), JournalError> {
-        let (route, Some(fallback)) = (&self.route.name, &self.route.fallback) else { return Ok(()) };
+        let (route, Some(fallback)) = (&self.route.name, self.route.fallback_for(&item.notice)) else { return Ok(()) };
         let mut notice = item.notice.clone();
         notice.subject = format!("{} [for {route}, which does not accept it]", notice.subject);
         notice.body = format!("The receiver {route} does not accept it: {reason}\n\n{}", notice.body);

@@ -218,8 +218,8 @@ impl<'a> World<'a> {
         let mut receivers = self.model.receivers.receivers_of(&notice);
         // Receivers stand in for each other, so a notice is lost only with the last of them.
         if receivers.iter().all(|name| self.is_receiver_lost(name)) {
-            let fallbacks = receivers.iter().filter_map(|name| self.model.fallbacks.get(name));
-            receivers = fallbacks.filter(|name| !self.is_receiver_lost(name)).cloned().collect();
+            let fallbacks = receivers.iter().filter_map(|name| self.model.receivers.fallback_for(name, &notice));
+            receivers = fallbacks.filter(|name| !self.is_receiver_lost(name)).map(str::to_owned).collect();
         }
         self.trace.notice(notice, receivers, engine);
     }

@@ -443,7 +443,10 @@ async fn fallback_pager_gets_every_page_and_its_end() {
     let (first, second) = (Receiver::new(0), Receiver::new(0));
     lock(&first.0).behavior = Behavior::Down;
     let routes = vec![
-        Route { fallback: Some("second".into()), ..first.route("first", ReceiverKind::Pager) },
+        Route {
+            fallback: Some(crate::daemon::delivery::fallback::Fallback::Named("second".into())),
+            ..first.route("first", ReceiverKind::Pager)
+        },
         // No notice is addressed to this audience.
         Route { audience: Audience::StatusPage, ..second.route("second", ReceiverKind::Pager) },
     ];

@@ -3,6 +3,7 @@
 use tokio::time::timeout;
 
 use super::*;
+use crate::daemon::delivery::fallback::Fallback;
 use crate::daemon::delivery::route::ReceiverKind;
 use crate::daemon::delivery::worker::FETCH_LIMIT;
 use crate::store::SqliteState;
@@ -170,15 +171,34 @@ async fn rejected_notice_goes_to_fallback() {
     fixture.put(&["pager"], "the page");
     let (pager, chat) = (FakeNotifier::rejecting(""), FakeNotifier::rejecting("nothing"));
     let mut routes = vec![route("pager", &pager), route("chat", &chat)];
-    routes[0].fallback = Some("chat".into());
+    routes[0].fallback = Some(Fallback::Named("chat".into()));
     // Each is the other's fallback, but a forwarded notice is not forwarded back.
-    routes[1].fallback = Some("pager".into());
+    routes[1].fallback = Some(Fallback::Named("pager".into()));
     let notices = fixture.start(routes);
     chat.wait_for("the page [for pager, which does not accept it]").await;
     let undelivered = notices.undelivered();
     assert_eq!(undelivered.len(), 1, "{undelivered:?}");
     assert_eq!((undelivered[0].route.as_str(), undelivered[0].state), ("pager", NoticeState::HandedOver));
     assert_eq!(undelivered[0].reason.as_deref(), Some("400 Bad Request"));
+    notices.finish(Duration::from_millis(1)).await;
+}
+
+#[tokio::test]
+async fn next_level_gets_only_the_pages_that_it_lacks() {
+    let fixture = Fixture::new();
+    for (subject, importance, routes) in [
+        ("no page", Importance::Info, &["first"][..]),
+        ("for both", Importance::Page, &["first", "second"]),
+        ("the page", Importance::Page, &["first"]),
+    ] {
+        let routes = Some(routes.iter().map(|route| (*route).into()).collect());
+        lock(&fixture.outbox).put(&["first".into()], &Notice { importance, routes, ..notice(subject) }).unwrap();
+    }
+    let (first, second) = (FakeNotifier::rejecting(""), FakeNotifier::rejecting("nothing"));
+    let failing = Route { fallback: Some(Fallback::NextLevel("second".into())), ..route("first", &first) };
+    let notices = fixture.start(vec![failing, route("second", &second)]);
+    second.wait_for("the page [for first, which does not accept it]").await;
+    assert_eq!(notices.undelivered().iter().filter(|notice| notice.state == NoticeState::HandedOver).count(), 1);
     notices.finish(Duration::from_millis(1)).await;
 }
 
