@@ -398,6 +398,13 @@ impl<'a> Analysis<'a> {
                     format!("nothing has failed in {home}")
                 }
                 _ if is_region || primaries.iter().any(|primary| failed.contains(*primary)) => return None,
+                // A declared service is meant to leave a region whose application fails, beside a healthy database.
+                _ if scenario.regions.is_some() => {
+                    format!(
+                        "{} is up",
+                        watched.iter().find(|probe| !failed.contains(*probe) && !primaries.contains(probe))?
+                    )
+                }
                 _ if promotes && !primaries.is_empty() => format!("its database {} is up", primaries[0]),
                 _ => format!("{} is up", watched.iter().find(|probe| !failed.contains(*probe))?),
             };
