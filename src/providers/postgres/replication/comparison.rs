@@ -1,10 +1,12 @@
-//! Compares a primary with the standby that would take over, for what a move would break beside the service.
+//! Compares a primary with the standby that would take over, for what a move would break.
 
 use std::time::Instant;
 
+use super::description::{COLLATION, LIMITS, LOGIN, REFUSED, TIME_ZONE, describe, missing_extensions};
 use crate::postgres::client::Session;
 use crate::sdk::clients::Failure;
 use crate::sdk::failure::one_line;
+use crate::sdk::readiness::description::{Difference, Property, compare, list};
 use crate::sdk::readiness::{ARCHIVING, OTHER_STANDBYS, acceptable_finding};
 use kernel::model::{Aspect, Finding};
 
@@ -13,10 +15,6 @@ const ARCHIVES: &str = "SELECT (current_setting('archive_mode') <> 'off' AND EXI
 const ARCHIVER_FAILS_AT: &str = "SELECT concat(max(last_failed_wal)) FROM pg_stat_archiver \
     WHERE last_failed_time > coalesce(last_archived_time, '-infinity') \
     AND EXISTS (SELECT FROM pg_ls_archive_statusdir() WHERE name = last_failed_wal || '.ready')";
-/// A standby stops replaying if one of these is lower than on its primary.
-/// <https://www.postgresql.org/docs/current/hot-standby.html#HOT-STANDBY-ADMIN>
-const LIMITS: &str = "SELECT name || ' ' || setting FROM pg_settings WHERE name IN ('max_connections', \
-    'max_prepared_transactions', 'max_locks_per_transaction', 'max_wal_senders', 'max_worker_processes') ORDER BY name";
 /// Selects the servers that replay a primary's WAL. The consumers of slots have a check of their own.
 const STANDBYS: &str = "SELECT application_name FROM pg_stat_replication WHERE replay_lsn IS NOT NULL \
     AND pid NOT IN (SELECT active_pid FROM pg_replication_slots WHERE slot_type = 'logical' AND active)";
@@ -36,12 +34,9 @@ impl ServerPair<'_> {
         if self.primary.is_in_recovery(self.deadline).await? || !self.standby.is_in_recovery(self.deadline).await? {
             return Ok(Vec::new());
         }
-        let problems = [
-            (ARCHIVING, self.archiving().await?),
-            (OTHER_STANDBYS, self.other_standbys().await?),
-            ("limits", self.lower_limits().await?),
-        ];
-        Ok(problems.into_iter().filter_map(|(name, problem)| Some(warning(subject, name, &problem?))).collect())
+        let problems = [(ARCHIVING, self.archiving().await?), (OTHER_STANDBYS, self.other_standbys().await?)];
+        let warnings = problems.into_iter().filter_map(|(name, problem)| Some(warning(subject, name, &problem?)));
+        Ok(warnings.chain(self.differences(subject).await?).collect())
     }
 
     async fn archiving(&self) -> Result<Option<String>, Failure> {
@@ -74,16 +69,65 @@ impl ServerPair<'_> {
             .then(|| format!("other standbys stream from it, and a move leaves them behind: {names}")))
     }
 
-    async fn lower_limits(&self) -> Result<Option<String>, Failure> {
-        let own = self.primary.query_column(LIMITS, self.deadline).await?;
-        let others = self.standby.query_column(LIMITS, self.deadline).await?;
-        let lower = own.iter().zip(&others).filter_map(|(own, other)| {
-            let ((name, own), (_, other)) = (own.split_once(' ')?, other.split_once(' ')?);
-            (own.parse::<u64>().ok()? < other.parse().ok()?).then(|| format!("{name} is {own}, and {other} there"))
-        });
-        let lower = lower.collect::<Vec<_>>().join("; ");
-        Ok((!lower.is_empty())
-            .then(|| format!("after a move it could not follow its standby, whose limits are higher: {lower}")))
+    /// Returns a finding for each kind of difference after which clients or the next standby would fail, and one that
+    /// only shows the others.
+    async fn differences(&self, subject: &str) -> Result<Vec<Finding>, Failure> {
+        let (own, other) =
+            tokio::try_join!(describe(self.primary, self.deadline), describe(self.standby, self.deadline))?;
+        let differences = compare(&own, &other);
+        let of_kind = |kind| list(differences.iter().filter(|difference| Harm::of(difference) == kind));
+        let harms = [Harm::Limits, Harm::Logins, Harm::Collation, Harm::TimeZone];
+        let mut findings = Vec::new();
+        for harm in harms {
+            let (name, effect) = harm.name_and_effect();
+            findings.extend(of_kind(Some(harm)).map(|listed| warning(subject, name, &format!("{effect}: {listed}"))));
+        }
+        let missing = missing_extensions(self.primary, self.standby, self.deadline).await.unwrap_or_default();
+        if !missing.is_empty() {
+            let names = Vec::from_iter(missing).join(", ");
+            findings.push(warning(
+                subject,
+                "extensions",
+                &format!("install these extensions on its standby's machine: {names}"),
+            ));
+        }
+        if let Some(listed) = of_kind(None) {
+            let finding = Finding::ready(format!("{subject} (differences)"), Aspect::Permitted);
+            findings.push(finding.with_measurement("beside its standby", one_line(&listed)));
+        }
+        Ok(findings)
+    }
+}
+
+/// A kind of difference that does harm after a move.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Harm {
+    Limits,
+    Logins,
+    Collation,
+    TimeZone,
+}
+
+impl Harm {
+    fn of(Difference { primary, standby }: &Difference<'_>) -> Option<Self> {
+        let number = |property: &Property| property.value.parse::<u64>().ok();
+        match primary.name.as_str() {
+            name if LIMITS.contains(&name) && number(primary) < number(standby) => Some(Self::Limits),
+            name if name.starts_with(LOGIN) && standby.value == REFUSED => Some(Self::Logins),
+            name if name.starts_with(COLLATION) => Some(Self::Collation),
+            TIME_ZONE => Some(Self::TimeZone),
+            _ => None,
+        }
+    }
+
+    /// Returns the name under which it is accepted, and what a move would cause.
+    fn name_and_effect(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Limits => ("limits", "after a move it could not follow its standby, whose limits are higher"),
+            Self::Logins => ("logins", "the pg_hba.conf of its standby lacks a rule"),
+            Self::Collation => ("collation", "its standby may sort text in another order than the indexes have"),
+            Self::TimeZone => ("time_zone", "its standby would read and show times differently"),
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 pub(super) mod aurora;
 pub(crate) mod checkpoint;
 pub(crate) mod comparison;
+pub(super) mod description;
 pub(crate) mod facts;
 pub(super) mod held;
 pub(crate) mod questions;

@@ -6,6 +6,7 @@
 //! Everything here is read-only: a connection opened to inspect a certificate sends no request.
 
 pub mod database;
+pub(crate) mod description;
 pub mod reachability;
 
 use std::time::Duration;

@@ -426,7 +426,21 @@ impl Rejoin<'_> {
         server.configure("primary_conninfo", &self.conninfo()?)?;
         server.configure("primary_slot_name", source.slot.as_deref().unwrap_or_default())?;
         server.configure(OWN_TIMELINES, "")?;
+        self.raise_limits(source).await?;
         self.start(source).await
+    }
+
+    /// Raises the limits with which the server would not start as a standby of `source`.
+    async fn raise_limits(&self, source: &Source) -> Result<(), Failure> {
+        for (name, needed) in &source.limits {
+            let own = self.server.setting(name).await.and_then(|value| value.parse::<u64>().ok());
+            if let Some(own) = own.filter(|own| own < needed) {
+                self.server.configure(name, &needed.to_string())?;
+                lock(&self.notes)
+                    .push(format!("Its {name} was raised from {own} to the primary's {needed}, in {AUTO_CONF}"));
+            }
+        }
+        Ok(())
     }
 
     async fn size_of_primary(&self) -> Result<u64, Failure> {

@@ -113,6 +113,31 @@ async fn readiness_names_what_a_move_would_break_beside_the_service() -> Result<
 }
 
 #[tokio::test]
+async fn readiness_names_what_clients_would_miss_on_the_standby() -> Result<()> {
+    let fixture = Fixture::with_settings("", &[("timezone", "Europe/Paris")], &[("timezone", "UTC")]).await?;
+    let east = &fixture.east.server;
+    east.sql("CREATE ROLE workers; CREATE ROLE invoicer LOGIN IN ROLE workers").await?;
+    let rules = east.value("SHOW hba_file").await?;
+    fs::write(&rules, fs::read_to_string(&rules)? + "\nhost all +workers 10.0.0.0/8 scram-sha-256\n")?;
+    eventually(WAIT_TIMEOUT, "both differences", async || {
+        let reasons = fixture.rejoin(false).not_ready_reasons().await;
+        ensure!(reasons.contains("login invoicer is admitted, and refused there"), "{reasons}");
+        ensure!(reasons.contains("the time zone is UTC+01/+02, and UTC+00/+00 there"), "{reasons}");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn former_primary_gets_the_limits_that_a_standby_needs() -> Result<()> {
+    let fixture = Fixture::with_settings("", &[], &[("max_connections", "321")]).await?;
+    fixture.strand(1).await?;
+    complete(&fixture.rejoin(false), &fixture.east).await?;
+    assert_eq!(fixture.east.server.value("SHOW max_connections").await?, "321");
+    Ok(())
+}
+
+#[tokio::test]
 async fn empty_segment_does_not_upset_the_count() -> Result<()> {
     let fixture = Fixture::start().await?;
     fixture.strand(2).await?;
