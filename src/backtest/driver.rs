@@ -369,7 +369,7 @@ impl Driver {
                         |_, event| !matches!(event, QueuedEvent::CallContinues { call, .. } if call.call == id),
                     );
                 }
-                EngineEffect::HandOver { .. } => {}
+                EngineEffect::HandOver { .. } | EngineEffect::CheckMove { .. } => {}
                 _ => {}
             }
         }
