@@ -37,15 +37,20 @@ impl TouchedServer {
 #[doc(hidden)]
 pub async fn touched_servers(spec: &ActionSpec, deadline: Instant) -> Vec<TouchedServer> {
     let spelled = touches(spec, &[]);
-    let ca_file = spec.params.get("ca_file").and_then(Value::as_str).map(Path::new);
+    // The parameters of `redis.fence` are in the table `redis`, and there in `fence`.
+    let path = format!("/{}", spec.kind.as_str().replace('.', "/"));
+    let Some(own) = spec.params.pointer(&path).and_then(Value::as_object) else { return Vec::new() };
+    let ca_file = own.get("ca_file").and_then(Value::as_str).map(Path::new);
     let mut found = Vec::new();
-    for (key, value) in spec.params.as_object().into_iter().flatten() {
+    for (key, value) in own {
         let Ok(url) = SecretText::deserialize(value) else { continue };
         let kinds = [ResourceKind::Postgres, ResourceKind::Mysql, ResourceKind::Redis];
         let is_touched = |kind: &ResourceKind| spelled.iter().any(|touch| touch.overlaps(&server(*kind, &url)));
         let Some((kind, text)) = kinds.into_iter().find(is_touched).zip(url.read().ok()) else { continue };
         let mut resolved = spec.clone();
-        resolved.params[key] = Value::String(text.clone());
+        if let Some(table) = resolved.params.pointer_mut(&path) {
+            table[key] = Value::String(text.clone());
+        }
         let whole = server(kind, &SecretText::Plain(text));
         let address = touches(&resolved, &[]).into_iter().find(|touch| touch.overlaps(&whole)).unwrap_or(whole);
         found.push(TouchedServer { address, instance: Box::pin(fetch_instance(kind, &url, ca_file, deadline)).await });
