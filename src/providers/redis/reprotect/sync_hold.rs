@@ -14,7 +14,6 @@ use redis::aio::MultiplexedConnection;
 use redis::cmd;
 
 use crate::redis::client::{execute, query};
-use crate::redis::write_block::write_setting;
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::traits::{ActionContext, ActionResult};
 
@@ -52,10 +51,10 @@ impl SyncSettings {
     ) -> ActionResult<()> {
         if self.delay < HOLD {
             let added = if self.is_diskless { HOLD } else { 2 * HOLD };
-            write_setting(context, server, DELAY, self.delay + added, deadline).await?;
+            set(context, server, DELAY, &(self.delay + added).to_string(), deadline).await?;
         }
         if !self.is_diskless {
-            set_diskless(context, server, "yes", deadline).await?;
+            set(context, server, DISKLESS, "yes", deadline).await?;
         }
         Ok(())
     }
@@ -71,19 +70,20 @@ pub(crate) async fn lift(
         return Ok(false);
     };
     if held.delay >= 2 * HOLD {
-        set_diskless(context, server, "no", deadline).await?;
+        set(context, server, DISKLESS, "no", deadline).await?;
     }
-    write_setting(context, server, DELAY, held.delay % HOLD, deadline).await?;
+    set(context, server, DELAY, &(held.delay % HOLD).to_string(), deadline).await?;
     Ok(true)
 }
 
-async fn set_diskless(
+async fn set(
     context: &ActionContext,
     server: &mut MultiplexedConnection,
+    name: &str,
     value: &str,
     deadline: Instant,
 ) -> ActionResult<()> {
-    let command = cmd("CONFIG").arg("SET").arg(DISKLESS).arg(value).to_owned();
+    let command = cmd("CONFIG").arg("SET").arg(name).arg(value).to_owned();
     let permit = context.acquire_permit()?;
     execute(permit, server, &command, deadline).await?;
     Ok(())

@@ -36,9 +36,10 @@ async fn every_type_is_dumped_and_restored_exactly() -> Result<()> {
     psql(&server, "ALTER DATABASE copy SET extra_float_digits = -3; ALTER DATABASE copy SET DateStyle = 'SQL, DMY'")?;
     psql(&server, "ALTER DATABASE copy SET IntervalStyle = sql_standard")?;
     let (original, dump) = (describe(&live)?, fixture.own_dump().await?);
+    let names = TABLES.map(|table| table.replace('"', ""));
     let ways = [
-        ("restore_rows", json!({ "source": fixture.url("copy"), "tables": TABLES, "mode": "replace" })),
-        ("restore", json!({ "dump": dump, "tables": TABLES, "clean": true })),
+        ("restore_rows", json!({ "source": fixture.url("copy"), "tables": names, "mode": "replace" })),
+        ("restore", json!({ "dump": dump, "tables": names, "clean": true })),
         ("restore", json!({ "dump": dump, "clean": true })),
     ];
     for (index, (verb, params)) in ways.into_iter().enumerate() {

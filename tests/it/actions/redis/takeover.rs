@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use kernel::model::{Health, ProbeFacts, Symptom, Verified};
+use providers::registry::ProbeConfig;
+use providers::sdk::prober::{ProbeClients, ProbeContext};
 use serde_json::{Value, json};
 
 use crate::actions::{
@@ -136,8 +138,11 @@ async fn valkey_hands_over_without_a_copy_and_the_probe_shows_who_is_announced()
         let (server, sentinel) = (&group.servers[region][0], &group.sentinels[region][0]);
         json!({ "master": MASTER, "servers": [server.url(Location::Inside)], "sentinels": [sentinel.url(Location::Inside)] })
     };
-    let announcement =
-        async |region| expect_facts(&build_probe(json!({ "sentinel": params(region) }))).await.announcement;
+    let announcement = async |region| {
+        let kind = ProbeConfig::added(&json!({ "sentinel": params(region) })).pop().expect("the keys are known");
+        let probe = kind.build(&ProbeContext::new(ProbeClients::system(), WAIT_TIMEOUT)).expect("it can be built");
+        expect_facts(&probe.into()).await.announcement
+    };
     let first = announcement(0).await.expect("the master is announced");
     assert!(first.has_majority);
     assert_eq!(announcement(1).await, None);
