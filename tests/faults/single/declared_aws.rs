@@ -269,8 +269,17 @@ async fn init_declares_a_service_that_would_have_failed_over() -> Result<()> {
     }
     let (primary, backup) = (shop.api.url(), shop.backup.url());
     let regions = ["--primary-region", REGIONS[0], "--backup-region", REGIONS[1]];
-    shop.run_ok(&[&["init", "--force", "--aws", "--primary", &primary, "--backup", &backup], &regions[..]].concat())
-        .await?;
+    let init = [&["init", "--force", "--aws", "--primary", &primary, "--backup", &backup], &regions[..]].concat();
+    // A service must not be written without the database that could not be read.
+    let before = std::fs::read_to_string(shop.config())?;
+    moto.inject_fault(Fault::error(403, "AccessDenied").action("DescribeDBInstances")).await?;
+    let refusal = shop.run_failing(1, &init).await?;
+    ensure!(
+        refusal.contains("RDS could not be read") && std::fs::read_to_string(shop.config())? == before,
+        "{refusal}"
+    );
+    moto.clear_faults().await?;
+    shop.run_ok(&init).await?;
     let text = std::fs::read_to_string(shop.config())?;
     let services = &toml::from_str::<Value>(&text)?["services"];
     let orders = &services["orders"];
