@@ -3,6 +3,7 @@
 //! It checks the epoch but does not store it. The key would make a master that has lost its data look as if it had
 //! some, and its replica too.
 
+use futures::future::{OptionFuture, join};
 use redis::cmd;
 use serde_json::{Value, json};
 
@@ -52,19 +53,21 @@ impl TryAction for Fence {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
         let mut connection = resume(context, &self.0.url, deadline).await?;
         epoch::check(context, &mut connection, deadline).await?;
+        let mut sync = None;
         let change = if local_writes::are_accepted(&mut connection, deadline).await? {
             local_writes::refuse(context, &mut connection, deadline).await?;
             "replica-read-only was turned on".to_owned()
         } else {
-            let sync = SyncSettings::fetch(&mut connection, deadline).await?;
+            sync = SyncSettings::fetch(&mut connection, deadline).await?;
             write_block::set(context, &mut connection, deadline).await?;
-            // After the block, because whatever lifts that lifts this too.
-            if let Some(sync) = sync {
-                sync.hold(context, &mut connection, deadline).await.map_err(ActionError::after_write)?;
-            }
             format!("{} was raised", write_block::MIN_REPLICAS)
         };
-        let note = write_block::rewrite_config(context, &mut connection, deadline).await;
+        // The hold follows the block, because whatever lifts that lifts this too. Writes pause now, so the rest is sent
+        // without waiting for replies. The server runs the commands of one connection in order.
+        let shared = connection.clone();
+        let hold = OptionFuture::from(sync.map(|sync| sync.hold(context, &shared, deadline)));
+        let (held, note) = join(hold, write_block::rewrite_config(context, &mut connection, deadline)).await;
+        held.transpose().map_err(ActionError::after_write)?;
         context.keep(&self.0.url, connection);
         Ok(Applied::Accepted { evidence: change + &note })
     }

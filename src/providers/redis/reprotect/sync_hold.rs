@@ -10,6 +10,7 @@
 
 use std::time::Instant;
 
+use futures::future::try_join_all;
 use redis::aio::MultiplexedConnection;
 use redis::cmd;
 
@@ -46,17 +47,17 @@ impl SyncSettings {
     pub(crate) async fn hold(
         self,
         context: &ActionContext,
-        server: &mut MultiplexedConnection,
+        server: &MultiplexedConnection,
         deadline: Instant,
     ) -> ActionResult<()> {
-        if self.delay < HOLD {
-            let added = if self.is_diskless { HOLD } else { 2 * HOLD };
-            set(context, server, DELAY, &(self.delay + added).to_string(), deadline).await?;
+        let added = if self.is_diskless { HOLD } else { 2 * HOLD };
+        let delay = (self.delay < HOLD).then(|| (DELAY, (self.delay + added).to_string()));
+        let diskless = (!self.is_diskless).then(|| (DISKLESS, "yes".to_owned()));
+        let mut writes = Vec::new();
+        for (name, value) in delay.into_iter().chain(diskless) {
+            writes.push(async move { set(context, &mut server.clone(), name, &value, deadline).await });
         }
-        if !self.is_diskless {
-            set(context, server, DISKLESS, "yes", deadline).await?;
-        }
-        Ok(())
+        try_join_all(writes).await.map(drop)
     }
 }
 
