@@ -29,7 +29,7 @@ async fn flag_cannot_be_overridden() -> Result<()> {
     let shop = Shop::open(ShopOptions::default()).await?;
     let mut daemon = shop.wait_until_up(shop.command(&["run", "--alert-only"]).start()?).await?;
     assert_contains(&shop.run_ok(&["status"]).await?, &["mode alert-only"]);
-    shop.run_ok(&["mode", "auto"]).await?;
+    assert_contains(&shop.run_failing(3, &["mode", "auto"]).await?, &["started with --alert-only"]);
     assert_only_alerts(&shop).await?;
     daemon.reload(crate::operations::shop::SOON, "configuration reloaded").await?;
     assert_contains(&shop.run_failing(3, &["failover", "outage", "--yes"]).await?, &["alert-only"]);
