@@ -396,7 +396,10 @@ def manual_override(terminal: Terminal) -> None:
     terminal.expect("failoverd status", "PAUSED")
     terminal.follow(signals)
     terminal.expect("failoverd services", "shop us-west-2 yes us-east-1 (ready)")
+    # The service runs in the region that the page names, so the command changes nothing.
     terminal.follow(failover)
+    terminal.expect("curl -fs 127.0.0.1:9465/health/us-west-2", "")
+    terminal.follow(failover.replace("us-west-2", "us-east-1"))
     terminal.expect("curl -fs 127.0.0.1:9465/health/us-east-1", "")
 
 
