@@ -16,7 +16,8 @@ use kernel::report::incident::Report;
 use kernel::report::matrix::EvidenceView;
 use kernel::report::scorecard::Scorecard;
 use kernel::report::view::{
-    EventView, IncidentView, NoticeView, Page, ReadinessRequested, ReadinessView, RunView, ScenarioView, StatusView,
+    EventView, IncidentView, NoticeView, Page, ReadinessRequested, ReadinessView, RunView, ScenarioView, ServiceClaims,
+    StatusView,
 };
 use kernel::{Answer, OperatorCommand, Refusal};
 
@@ -274,6 +275,13 @@ impl Client {
             Err(ClientError::Refused(refusal)) if refusal.code == "no_route" => Ok(Vec::new()),
             result => result,
         }
+    }
+
+    /// Fetches the claims of each service. There are none from an earlier release, or from a daemon that is stuck: they
+    /// only add to its status, which must still be shown.
+    pub(crate) async fn claims(&self) -> Vec<ServiceClaims> {
+        let patience = std::time::Duration::from_secs(3);
+        tokio::time::timeout(patience, self.get("/v1/protection")).await.ok().and_then(Result::ok).unwrap_or_default()
     }
 
     /// Fetches what alert-only mode would have done, with its newest `max_items` incidents.

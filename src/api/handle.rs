@@ -16,7 +16,8 @@ use kernel::report::incident::Report;
 use kernel::report::matrix::EvidenceView;
 use kernel::report::scorecard::Scorecard;
 use kernel::report::view::{
-    ChoiceView, EventView, IncidentView, NoticeView, Page, ReadinessRequested, ReadinessView, RunView, StatusView,
+    ChoiceView, EventView, IncidentView, NoticeView, Page, ReadinessRequested, ReadinessView, RunView, ServiceClaims,
+    StatusView,
 };
 use kernel::{Answer, Command, OperatorCommand, Refusal};
 
@@ -62,6 +63,11 @@ pub trait Handle: Send + Sync + 'static {
     #[doc(hidden)]
     async fn choices(&self) -> Vec<ChoiceView> {
         Vec::new()
+    }
+    /// Returns the claims of each service, sorted by service, or `None` during shutdown.
+    #[doc(hidden)]
+    async fn claims(&self) -> Option<Vec<ServiceClaims>> {
+        Some(Vec::new())
     }
     /// Returns the commands that wait for another approver.
     #[doc(hidden)]

@@ -16,7 +16,8 @@ use kernel::report::incident::Report;
 use kernel::report::matrix::EvidenceView;
 use kernel::report::scorecard::Scorecard;
 use kernel::report::view::{
-    EventView, IncidentView, NoticeView, ReadinessRequested, ReadinessView, RunView, ScenarioView, StatusView,
+    EventView, IncidentView, NoticeView, ReadinessRequested, ReadinessView, RunView, ScenarioView, ServiceClaims,
+    StatusView,
 };
 use kernel::{Answer, OperatorCommand, Refusal};
 
@@ -110,6 +111,7 @@ pub const ROUTES: &[Route] = &[
         &["limit", "before"],
         "What alert-only mode would have done, and how people graded it. `?limit=N` and `&before=ID` as for incidents.",
     ),
+    route::<Vec<ServiceClaims>>("GET", "/v1/protection", &[], "The five claims of each service, with their evidence."),
     route::<ReadinessView>("GET", "/v1/readiness", &[], "Whether each plan could run, as last checked."),
     route::<Reloaded>(
         "POST",

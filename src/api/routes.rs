@@ -30,7 +30,8 @@ use kernel::report::incident::Report;
 use kernel::report::matrix::EvidenceView;
 use kernel::report::scorecard::Scorecard;
 use kernel::report::view::{
-    EventView, IncidentView, NoticeView, Page, ReadinessRequested, ReadinessView, RunView, ScenarioView, StatusView,
+    EventView, IncidentView, NoticeView, Page, ReadinessRequested, ReadinessView, RunView, ScenarioView, ServiceClaims,
+    StatusView,
 };
 use kernel::{Answer, OperatorCommand, Refusal};
 
@@ -78,6 +79,7 @@ pub fn router(handle: Arc<dyn Handle>, gate: Arc<Gate>, metrics: Metrics) -> Rou
     let api = ApiState { handle, gate, metrics, audit_limiter };
     Router::new()
         .route("/v1/status", get(status))
+        .route("/v1/protection", get(claims))
         .route("/v1/explain", get(explain))
         .route("/v1/incidents", get(incidents))
         .route("/v1/incidents/{id}", get(incident))
@@ -294,6 +296,10 @@ fn shutting_down() -> ApiError {
 
 async fn evidence(State(api): State<ApiState>) -> Result<Json<EvidenceView>, ApiError> {
     api.handle.evidence().await.map(Json).ok_or_else(shutting_down)
+}
+
+async fn claims(State(api): State<ApiState>) -> Result<Json<Vec<ServiceClaims>>, ApiError> {
+    api.handle.claims().await.map(Json).ok_or_else(shutting_down)
 }
 
 async fn saved_copies(State(api): State<ApiState>) -> Result<Json<Vec<SavedCopy>>, ApiError> {

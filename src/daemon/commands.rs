@@ -34,6 +34,7 @@ impl<'a> Commands<'a> {
         // Send errors are ignored, because the requester may have disconnected.
         match request {
             Request::Status(reply) => drop(reply.send(self.driver.status_view())),
+            Request::Claims(reply) => drop(reply.send(self.driver.status().build_claims(engine, now))),
             Request::Incidents(page, reply) => drop(reply.send(engine.page_of_incidents(&page))),
             Request::Incident(id, reply) => drop(reply.send(engine.incident(&id))),
             Request::Events(page, reply) => drop(reply.send(engine.page_of_events(now, &page))),

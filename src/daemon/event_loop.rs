@@ -15,6 +15,7 @@ use super::executor::CallResult;
 use super::handle::{DaemonHandle, Request};
 use super::readiness::announced::AnnouncedFile;
 use super::readiness::monitor::ReadinessMonitor;
+use super::readiness::unproved::UnprovedNotices;
 use super::reload::loader::{Accepted, ConfigLoader};
 use super::reload::reloader::Reloader;
 use super::reload::reply::{ReloadSender, send_changes};
@@ -70,6 +71,7 @@ pub(crate) struct EventLoop {
     pub(crate) readiness: ReadinessMonitor,
     pub(crate) protection: Announcer,
     pub(crate) announced: AnnouncedFile,
+    pub(crate) unproved: UnprovedNotices,
     pub(crate) standby_reminder: StandbyReminder,
     pub(crate) anchors: AnchorSchedule,
     pub(crate) outside_heartbeat: HeartbeatSender,
@@ -240,6 +242,15 @@ impl EventLoop {
         changes.into_iter().chain(reminder).try_for_each(|notice| self.driver.send_as_leader(notice))?;
         if has_changed {
             self.announced.store(&self.protection);
+        }
+        // A region's outage must not wait for this.
+        if self.unproved.is_due() && status.run.is_none() && self.readiness.is_automatic() {
+            let now = self.driver.now();
+            let claims = self.driver.status().build_claims(self.driver.engine(), now);
+            if let Some(notice) = self.unproved.update(now.wall, &claims) {
+                self.driver.send_as_leader(notice)?;
+                self.unproved.store();
+            }
         }
         self.driver.observe_alerts(AlertCause::Protection, |key| {
             if *key == StandbyReminder::alert_key() {

@@ -25,7 +25,8 @@ use kernel::report::incident_context::IncidentContext;
 use kernel::report::matrix::EvidenceView;
 use kernel::report::scorecard::Scorecard;
 use kernel::report::view::{
-    ChoiceView, EventView, IncidentView, NoticeView, Page, ReadinessRequested, ReadinessView, RunView, StatusView,
+    ChoiceView, EventView, IncidentView, NoticeView, Page, ReadinessRequested, ReadinessView, RunView, ServiceClaims,
+    StatusView,
 };
 use kernel::wording::names::PlanNames;
 use kernel::{Answer, OperatorCommand, Refusal};
@@ -37,6 +38,7 @@ pub(crate) type ReplySender = oneshot::Sender<Result<Answer, Refusal>>;
 /// A request to the event loop.
 pub(crate) enum Request {
     Status(oneshot::Sender<StatusView>),
+    Claims(oneshot::Sender<Vec<ServiceClaims>>),
     Incidents(Page, oneshot::Sender<Vec<IncidentView>>),
     Incident(IncidentId, oneshot::Sender<Option<IncidentView>>),
     Events(Page, oneshot::Sender<Vec<EventView>>),
@@ -204,6 +206,10 @@ impl crate::api::Handle for DaemonHandle {
 
     async fn open_orders(&self) -> Vec<kernel::OpenOrder> {
         self.request(Request::OpenOrders).await.unwrap_or_default()
+    }
+
+    async fn claims(&self) -> Option<Vec<ServiceClaims>> {
+        self.request(Request::Claims).await
     }
 
     async fn choices(&self) -> Vec<ChoiceView> {

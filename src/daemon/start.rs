@@ -27,6 +27,7 @@ use super::probes::ProbeSet;
 use super::readiness::announced::AnnouncedFile;
 use super::readiness::monitor::ReadinessMonitor;
 use super::readiness::move_checks::MoveChecks;
+use super::readiness::unproved::UnprovedNotices;
 use super::reload::loader::ConfigLoader;
 use super::reload::reloader::Reloader;
 use super::reload::roles::RoleFollower;
@@ -251,6 +252,7 @@ async fn set_up(
         readiness,
         protection: AnnouncedFile::beside(&state_file).load(),
         announced: AnnouncedFile::beside(&state_file),
+        unproved: UnprovedNotices::beside(&state_file),
         standby_reminder: StandbyReminder::default(),
         anchors: AnchorSchedule::new(file.audit.clone()),
         heartbeat,

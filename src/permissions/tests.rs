@@ -473,6 +473,7 @@ fn assert_valid_policy(policy: &Policy) {
                 "cloudwatch:",
                 "health:",
                 "rds:DescribeEvents",
+                "ecs:DescribeTaskDefinition",
                 // These list all resources of their kind.
                 "rds:DescribeDBProx",
                 "rds:DescribeBlueGreenDeployments",

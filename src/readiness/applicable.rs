@@ -160,7 +160,7 @@ pub(super) fn excuse_optional_parts(plan: &Plan, steps: &mut [StepReadiness]) {
 }
 
 /// True for a direction that does not start from its service's active region. The status omits such scenarios.
-pub(super) fn is_dormant(status: Option<&StatusView>, scenario: &ScenarioSettings) -> bool {
+pub(crate) fn is_dormant(status: Option<&StatusView>, scenario: &ScenarioSettings) -> bool {
     let Some(pair) = &scenario.regions else { return false };
     let placement = |status: &StatusView| Some(status.placement(&scenario.service)?.active == pair.from);
     !status.map_or(pair.is_initial, |status| placement(status).unwrap_or(false))

@@ -8,6 +8,7 @@ use futures::{FutureExt, StreamExt};
 
 use super::applicable::{PlanRole, drop_other_rules, excuse_optional_parts, is_in_outage};
 use super::certificates::Certificates;
+use super::differences::{RollingChanges, compare_releases};
 use super::inputs::ReadinessConfig;
 use super::peer_certificates::PeerCertificates;
 use super::precheck::PlannedRun;
@@ -56,12 +57,13 @@ impl Authority for DenyAll {
 pub struct Evaluator {
     clients: Arc<Clients>,
     certificates: Certificates,
+    rolling_changes: RollingChanges,
 }
 
 impl Evaluator {
     /// Creates an evaluator that uses these clients and the certificates that other vantages have presented.
     pub fn new(clients: Arc<Clients>, presented: PeerCertificates) -> Self {
-        Self { clients, certificates: Certificates::new(presented) }
+        Self { clients, certificates: Certificates::new(presented), rolling_changes: RollingChanges::default() }
     }
 
     /// Checks a plan. `status` and `lags` carry the results of the daemon's probes. Without them, the checks that
@@ -113,7 +115,10 @@ impl Evaluator {
         if status.is_some_and(|status| scenarios.any(|scenario| is_in_outage(status, scenario))) {
             kernel::report::readiness::discount_outage_findings(plan, &mut steps);
             drop_unanswered_questions(&mut steps);
+        } else if purpose == PlanRole::Failover {
+            compare_releases(config, plan, &self.clients, &mut steps).await;
         }
+        self.rolling_changes.hold_back(&plan.name, &mut steps, started);
         let was_checked = steps.iter().any(|step| !step.looked.findings().is_empty());
         purpose.defer(plan, &mut steps);
         let is_deferred = was_checked && steps.iter().all(|step| step.looked.findings().is_empty());

@@ -13,7 +13,7 @@ use kernel::model::{
     Dependency, DependencyKind, DependencyLocation, EffectKind, Plan, PlanName, RegionName, ScenarioSettings,
     ServiceName,
 };
-use kernel::plan::layout::Layout;
+use kernel::plan::layout::{DaemonPlace, Layout};
 use kernel::plan::{Parts, home_region, is_pilot_light};
 use providers::registry::{ProbeConfig, Receiver};
 
@@ -52,6 +52,8 @@ pub struct ReadinessConfig {
     pub(crate) layout: Layout,
     /// For each failover plan, the plan that would make the lost region a standby afterwards.
     pub(crate) ways_back: HashMap<PlanName, PlanName>,
+    /// For each failover plan, the failover in the opposite direction.
+    pub(super) opposites: HashMap<PlanName, PlanName>,
     /// The failover plans whose target is a pilot light, each with that region.
     pub(crate) pilot_lights: HashMap<PlanName, RegionName>,
     /// The failover plans that would send the clients to the lost region, each with a description.
@@ -109,10 +111,17 @@ impl ReadinessConfig {
             loaded.settings.plan(scenario.plan.as_ref()?).filter(|plan| moves_traffic(plan))?;
             Some((scenario.service.clone(), home_region(&loaded.settings, scenario)?))
         };
+        let layout = locator.layout();
+        let here = match &layout.daemon {
+            DaemonPlace::Beside(region) => Some(region.as_str()),
+            DaemonPlace::Named | DaemonPlace::Unknown => file.daemon.failure_domain.as_deref(),
+        };
         Self {
+            here: here.map_or(DependencyLocation::Unsaid, |domain| DependencyLocation::Region(domain.into())),
             evacuations: scenarios.iter().filter_map(evacuation).collect(),
-            layout: locator.layout(),
-            ways_back: ways_back(scenarios),
+            layout,
+            ways_back: opposite_plans(scenarios, |scenario| scenario.regions.as_ref()?.reprotect.as_ref()),
+            opposites: opposite_plans(scenarios, |scenario| scenario.plan.as_ref()),
             pilot_lights: pilot_lights
                 .filter_map(|scenario| Some((scenario.plan.clone()?, scenario.regions.as_ref()?.to.clone())))
                 .collect(),
@@ -128,11 +137,6 @@ impl ReadinessConfig {
             plans: loaded.settings.plans.clone(),
             scenarios: loaded.settings.scenarios.clone(),
             primaries: primaries.map(|(name, _)| name.as_str().into()).collect(),
-            here: file
-                .daemon
-                .failure_domain
-                .as_deref()
-                .map_or(DependencyLocation::Unsaid, |domain| DependencyLocation::Region(domain.into())),
             own: vec![Dependency {
                 kind: DependencyKind::State,
                 name: file.daemon.state.clone(),
@@ -194,15 +198,19 @@ fn moves_traffic(plan: &Plan) -> bool {
     plan.steps.iter().filter_map(|step| step.work.action()).any(|spec| spec.effect == EffectKind::Route)
 }
 
-fn ways_back(scenarios: &[ScenarioSettings]) -> HashMap<PlanName, PlanName> {
+/// Returns for each failover plan one of the plans of the opposite direction.
+fn opposite_plans(
+    scenarios: &[ScenarioSettings],
+    plan_of: fn(&ScenarioSettings) -> Option<&PlanName>,
+) -> HashMap<PlanName, PlanName> {
     let directions = || scenarios.iter().filter_map(|scenario| Some((scenario, scenario.regions.as_deref()?)));
-    let reprotects: HashMap<_, _> = directions()
-        .filter_map(|(scenario, pair)| Some(((&scenario.service, &pair.from, &pair.to), pair.reprotect.as_ref()?)))
+    let plans: HashMap<_, _> = directions()
+        .filter_map(|(scenario, pair)| Some(((&scenario.service, &pair.from, &pair.to), plan_of(scenario)?)))
         .collect();
     directions()
         .filter_map(|(scenario, pair)| {
-            let reprotect = *reprotects.get(&(&scenario.service, &pair.to, &pair.from))?;
-            Some((scenario.plan.clone()?, reprotect.clone()))
+            let opposite = *plans.get(&(&scenario.service, &pair.to, &pair.from))?;
+            Some((scenario.plan.clone()?, opposite.clone()))
         })
         .collect()
 }

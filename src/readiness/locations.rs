@@ -1,7 +1,7 @@
 //! Locates members, etcd, anchors, receivers and the targets of traffic. It reads no secret, so the daemon, `check` and
 //! `test` come to the same result.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
@@ -9,7 +9,7 @@ use super::receivers::reaches_operators;
 use crate::config::load::Loaded;
 use crate::config::raw::StateAddress;
 use kernel::model::{EffectKind, RegionName, ScenarioSettings};
-use kernel::plan::layout::{Layout, Site};
+use kernel::plan::layout::{DaemonPlace, Layout, Site};
 use kernel::plan::{left_region, target_region};
 use providers::aws::sns::client::topic_region;
 use providers::notify::NotifyRoute;
@@ -64,7 +64,37 @@ impl<'a> Locator<'a> {
         for (name, receiver) in file.notify.iter().filter(|(_, receiver)| reaches_operators(receiver)) {
             layout.receivers.push(site(name, self.locate_receiver(receiver)));
         }
+        let asking = self.loaded.probes.iter().filter(|probe| {
+            probe.settings.region.is_some() && probe.config(&self.loaded.additions).asks_regional_api()
+        });
+        layout.api_probes = asking.map(|probe| probe.name.clone()).collect();
+        layout.daemon = self.daemon_place();
         layout
+    }
+
+    /// A daemon that reaches the application of one region on loopback, and the others over the network, is a sidecar.
+    fn daemon_place(&self) -> DaemonPlace {
+        let Loaded { file, probes, additions, .. } = self.loaded;
+        if file.daemon.failure_domain.is_some() || !file.members.is_empty() {
+            return DaemonPlace::Named;
+        }
+        let (mut near, mut far) = (BTreeSet::new(), BTreeSet::new());
+        for probe in probes {
+            let config = probe.config(additions);
+            let host = config.url().and_then(plain_host).filter(|_| config.name() == "http");
+            let Some((host, region)) = host.zip(probe.settings.region.as_ref()) else { continue };
+            if is_loopback(&host) {
+                near.insert(region);
+            } else {
+                far.insert(region);
+            }
+        }
+        match near.first() {
+            Some(region) if near.len() == 1 && far.iter().any(|other| other != region) => {
+                DaemonPlace::Beside(region.as_str().into())
+            }
+            _ => DaemonPlace::Unknown,
+        }
     }
 
     fn stores(&self) -> Vec<Site> {

@@ -12,6 +12,7 @@ mod applicable;
 mod baseline;
 mod certificates;
 mod dependencies;
+mod differences;
 mod evaluator;
 mod inputs;
 mod keys;
@@ -25,6 +26,7 @@ mod status_checks;
 mod summary;
 mod targets;
 
+pub(crate) use applicable::is_dormant;
 pub(crate) use baseline::PackedBaseline;
 pub use baseline::{Baseline, BaselineError, baseline_path};
 pub use evaluator::Evaluator;

@@ -141,8 +141,9 @@ impl Model {
     pub(super) fn surviving_daemon(&self, settings: &Settings, lost: &[&str]) -> Result<Settings, DaemonLost> {
         let survives = |domain: &FailureDomain| !lost.iter().any(|place| is_in(domain, place));
         let mut settings = settings.clone();
-        if !survives(&settings.domain) {
-            let own = WitnessSettings { name: settings.name.clone(), domain: settings.domain.clone() };
+        let domain = self.layout.daemon_domain(&settings).clone();
+        if !survives(&domain) {
+            let own = WitnessSettings { name: settings.name.clone(), domain };
             let mut others = settings.witnesses.iter_mut();
             let successor = others.find(|other| self.layout.members.contains(&other.name) && survives(&other.domain));
             let successor = successor.ok_or_else(|| DaemonLost::NoSuccessor(own.domain.clone()))?;

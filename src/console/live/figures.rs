@@ -136,7 +136,10 @@ pub(super) fn when_quiet(cx: &Inputs<'_>) -> Vec<Figure> {
         count if count == total => (Tone::Good, "Yes".to_owned()),
         count => (Tone::Warn, format!("{count} of {total}")),
     };
-    let note = format!("{} of {total} protected", cx.services.iter().filter(is_protected).count());
+    let mut note = format!("{} of {total} protected", cx.services.iter().filter(is_protected).count());
+    if let unproved @ 1.. = cx.services.iter().filter(|service| service.unproved().is_some()).count() {
+        note += &format!(", {unproved} not proved");
+    }
     vec![figure("Could we fail over now?", tone, answer, note), recovery(cx), loss("Lag", &cx.services), last_drill(cx)]
 }
 

@@ -10,7 +10,9 @@ use super::runs::schedule::{expected_end, is_stopped};
 use crate::console::snapshot::{SHOW_FINISHED_FOR, Snapshot};
 use kernel::model::{Decision, HoldReason, RegionName, RunId, RunResult, ScenarioName, Truth, WallTime};
 use kernel::report::protection::Unprotected;
-use kernel::report::view::{EventMember, MemberState, PlacementView, RunView, ScenarioView, StandbyState};
+use kernel::report::view::{
+    ClaimView, EventMember, MemberState, PlacementView, RunView, ScenarioView, ServiceClaims, StandbyState,
+};
 
 /// The state of a service, worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -30,6 +32,8 @@ pub(super) enum State {
     Running,
     Unknown,
     Unprotected,
+    /// It is protected, with a claim that is not proved.
+    Unproved,
     /// It has recently been failed over.
     Back,
     Up,
@@ -41,7 +45,7 @@ impl State {
             Self::Split | Self::Stopped | Self::Blocked | Self::Down | Self::Queued => Tone::Bad,
             Self::Moving | Self::Running => Tone::Busy,
             Self::Unknown | Self::Unprotected => Tone::Warn,
-            Self::Back | Self::Up => Tone::Good,
+            Self::Unproved | Self::Back | Self::Up => Tone::Good,
         }
     }
 
@@ -56,6 +60,7 @@ impl State {
             Self::Running => "in a run",
             Self::Unknown => "unknown",
             Self::Unprotected => "unprotected",
+            Self::Unproved => "protected, not proved",
             Self::Back => "back",
             Self::Up => "protected",
         }
@@ -79,6 +84,7 @@ pub(super) struct Service<'a> {
     /// The time of the failover that moved it to where it runs.
     pub(super) moved: Option<WallTime>,
     pub(super) unprotected: Option<&'a Unprotected>,
+    pub(super) claims: Option<&'a ServiceClaims>,
     /// While it is down: the time at which it is expected back, if that depends on nothing but an approval.
     pub(super) expected_back: Option<WallTime>,
 }
@@ -117,6 +123,9 @@ impl<'a> Fleet<'a> {
         }
         for protection in &status.protection {
             fleet.update(protection.service.as_str(), |service| service.unprotected = protection.unprotected.as_ref());
+        }
+        for claims in snapshot.claims.iter().flat_map(|all| all.iter()) {
+            fleet.update(claims.service.as_str(), |service| service.claims = Some(claims));
         }
         for moved in &status.moved {
             fleet.update(moved.service.as_str(), |service| {
@@ -183,6 +192,7 @@ impl<'a> Fleet<'a> {
                 placement,
                 moved: None,
                 unprotected: None,
+                claims: None,
                 expected_back: None,
             });
         }
@@ -247,6 +257,11 @@ impl<'a> Service<'a> {
         self.run.filter(|run| run.ended.is_none())
     }
 
+    /// Returns the first claim that is not proved, if the service is protected.
+    pub(super) fn unproved(&self) -> Option<&'a ClaimView> {
+        self.claims.filter(|_| self.unprotected.is_none())?.unproved().next()
+    }
+
     /// Returns the service that it waits for, if that needs an operator.
     pub(super) fn stuck_behind(&self) -> Option<&'a str> {
         match &self.scenario.decision {
@@ -292,6 +307,7 @@ impl<'a> Service<'a> {
             None if self.is_down => self.waiting_state(),
             None if has_recovered => State::Back,
             None if self.unprotected.is_some() => State::Unprotected,
+            None if self.unproved().is_some() => State::Unproved,
             None => State::Up,
         };
         self.state = self.state.min(state);

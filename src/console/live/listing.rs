@@ -37,7 +37,7 @@ fn matches(service: &Service<'_>, word: &str) -> bool {
     let contains = |text: &str| text.to_lowercase().contains(word);
     contains(service.name)
         || service.region.is_some_and(|region| contains(region.as_str()))
-        || service.state.label().split(' ').any(|label| label == word)
+        || service.state.label().split([' ', ',']).any(|label| label == word)
         || (service.is_down && word == "down")
         || (service.unprotected.is_some() && word == "unprotected")
         || service.scenario.severity.0.eq_ignore_ascii_case(word)
@@ -76,7 +76,10 @@ fn row(cx: &Inputs<'_>, service: &Service<'_>, times: &RecoveryTimes<'_>) -> Row
         (Some(Decision::Hold(reason)), _) if service.state == State::Blocked => reason.to_string(),
         (_, Some(at)) => format!("expected back at {}", cx.format_clock(at)),
         _ if service.is_down => String::new(),
-        _ => service.unprotected.map(|unprotected| unprotected.detail.clone()).unwrap_or_default(),
+        _ => {
+            let unproved = service.unproved().map(|claim| &claim.evidence);
+            service.unprotected.map(|unprotected| &unprotected.detail).or(unproved).cloned().unwrap_or_default()
+        }
     };
     let recovery = times.of(service).map_or("no plan".into(), |time| format_whole_seconds(time.get()));
     let lag = scenario.predicted_loss.map_or("unknown".into(), |lag| format_span(lag.get()));

@@ -4,6 +4,7 @@
 //! one section. The size of a page is bounded, however many services there are.
 
 mod approval;
+mod claims;
 mod elements;
 mod figures;
 mod fleet;
@@ -131,6 +132,7 @@ pub(super) fn build(
         Card { kind: "tasks", title: "To do", lines: operators::to_do(cx) },
         Card { kind: "exposed", title: "Unprotected", lines: operators::unprotected(cx) },
         Card { kind: "moves", title: "Switchover and reprotect", lines: moves::lines(cx) },
+        Card { kind: "claims", title: "Protection", lines: claims::lines(cx) },
         Card { kind: "daemon", title: "This daemon", lines: operators::daemon(cx) },
     ]);
     if down.is_empty() {

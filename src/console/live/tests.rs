@@ -25,7 +25,7 @@ fn view_at(address: &str, status: StatusView, role: Role, link: Option<&Claim>) 
 fn view_with(address: &str, status: StatusView, records: Records, role: Role, link: Option<&Claim>) -> Live {
     let mut history = LagHistory::default();
     history.record(Duration::ZERO, &status);
-    let snapshot = Snapshot { status: Arc::new(status), records: Arc::new(records), evidence: None };
+    let snapshot = Snapshot { status: Arc::new(status), records: Arc::new(records), evidence: None, claims: None };
     let (identity, target) = (Identity { by: "ann".into(), role }, Target::parse(&address.parse().unwrap(), link));
     build(&snapshot, &history, NOW, Viewer { identity: &identity, link, base: "/dr" }, &target)
 }

@@ -15,12 +15,14 @@ use crate::api::Handle;
 use crate::sync::lock;
 use kernel::model::{IncidentId, RunId};
 use kernel::report::matrix::EvidenceView;
-use kernel::report::view::{ChoiceView, EventView, IncidentView, Page, RunView, StatusView};
+use kernel::report::view::{ChoiceView, EventView, IncidentView, Page, RunView, ServiceClaims, StatusView};
 
 const CACHE_TTL: Duration = Duration::from_millis(900);
 /// Drills and measurements change rarely, and their view costs as much as the configuration is large. This
 /// is the time for each thousand scenarios.
 const EVIDENCE_TTL: Duration = Duration::from_secs(30);
+/// The same for the claims, which cost as much as a status.
+const CLAIMS_TTL: Duration = Duration::from_secs(3);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of incidents and of finished runs in a snapshot follows the size of the outage, within these limits.
 const MIN_RECORDS: usize = 20;
@@ -33,6 +35,8 @@ pub(super) struct Snapshot {
     pub(super) records: Arc<Records>,
     /// Not refreshed during a run or while an approval is requested.
     pub(super) evidence: Option<Arc<EvidenceView>>,
+    /// Sorted by service. Refreshed like `evidence`.
+    pub(super) claims: Option<Arc<Vec<ServiceClaims>>>,
 }
 
 /// The newest incidents and runs, or those of one event.
@@ -58,13 +62,39 @@ struct Slot {
 pub(super) struct Cache {
     /// One slot for the overview, and one for each incident that a page is narrowed to.
     slots: std::sync::Mutex<HashMap<Option<IncidentId>, Arc<Mutex<Slot>>>>,
-    evidence: Mutex<CachedEvidence>,
+    evidence: CostlyView<EvidenceView>,
+    claims: CostlyView<Vec<ServiceClaims>>,
 }
 
-#[derive(Default)]
-struct CachedEvidence {
+/// A view that is refreshed only now and then, and only while the daemon has nothing better to do.
+struct CostlyView<T>(Mutex<Fetched<T>>);
+
+struct Fetched<T> {
     requested: Option<Instant>,
-    view: Option<Arc<EvidenceView>>,
+    view: Option<Arc<T>>,
+}
+
+impl<T> Default for CostlyView<T> {
+    fn default() -> Self {
+        Self(Mutex::new(Fetched { requested: None, view: None }))
+    }
+}
+
+impl<T> CostlyView<T> {
+    async fn get(&self, status: &StatusView, ttl: Duration, fetch: impl Future<Output = Option<T>>) -> Option<Arc<T>> {
+        let refresh = async {
+            let mut cached = self.0.lock().await;
+            let is_quiet = status.runs.is_empty() && status.requests.is_empty();
+            let ttl = ttl * (1 + status.scenarios.len() / 1000) as u32;
+            if is_quiet && cached.requested.is_none_or(|at| at.elapsed() > ttl) {
+                // Set first, so that a request that times out is not repeated at once.
+                cached.requested = Some(Instant::now());
+                cached.view = fetch.await.map(Arc::new);
+            }
+            cached.view.clone()
+        };
+        timeout(FETCH_TIMEOUT, refresh).await.ok().flatten()
+    }
 }
 
 impl Cache {
@@ -87,11 +117,12 @@ impl Cache {
         let status = async { if fresh { timeout(FETCH_TIMEOUT, handle.status()).await.ok() } else { None } };
         let evidence = async {
             match incident {
-                None => timeout(FETCH_TIMEOUT, self.evidence(&**handle, &before)).await.ok().flatten(),
+                None => self.evidence.get(&before, EVIDENCE_TTL, handle.evidence()).await,
                 Some(_) => None,
             }
         };
-        let (fetched, status, evidence) = tokio::join!(timeout(FETCH_TIMEOUT, fetch), status, evidence);
+        let claims = self.claims.get(&before, CLAIMS_TTL, handle.claims());
+        let (fetched, status, evidence, claims) = tokio::join!(timeout(FETCH_TIMEOUT, fetch), status, evidence, claims);
         if fetched.is_ok() {
             slot.fetch = None;
         }
@@ -100,7 +131,7 @@ impl Cache {
             _ => slot.snapshot.as_ref().map(|(_, previous)| Arc::clone(&previous.records)).unwrap_or_default(),
         };
         let status = status.map_or_else(|| published(&**handle), Arc::new);
-        let snapshot = Arc::new(Snapshot { status, records, evidence });
+        let snapshot = Arc::new(Snapshot { status, records, evidence, claims });
         slot.snapshot = Some((Instant::now(), Arc::clone(&snapshot)));
         snapshot
     }
@@ -114,18 +145,6 @@ impl Cache {
                 || slot.try_lock().is_ok_and(|slot| slot.snapshot.as_ref().is_some_and(is_recent))
         });
         Arc::clone(slots.entry(incident.cloned()).or_default())
-    }
-
-    async fn evidence(&self, handle: &dyn Handle, status: &StatusView) -> Option<Arc<EvidenceView>> {
-        let mut cached = self.evidence.lock().await;
-        let is_quiet = status.runs.is_empty() && status.requests.is_empty();
-        let ttl = EVIDENCE_TTL * (1 + status.scenarios.len() / 1000) as u32;
-        if is_quiet && cached.requested.is_none_or(|at| at.elapsed() > ttl) {
-            // Set first, so that a request that times out is not repeated at once.
-            cached.requested = Some(Instant::now());
-            cached.view = handle.evidence().await.map(Arc::new);
-        }
-        cached.view.clone()
     }
 }
 

@@ -9,23 +9,26 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::ability::own_ability;
+use super::claims::Knowledge;
 use super::receivers::{ALERT_PREFIX, monitor_receivers, not_ready};
 use super::renewals::{Renewals, is_disturbed};
 use super::results::Results;
+use super::router_proofs::RouterProofs;
 use crate::daemon::clock::Clock;
 use crate::readiness::{
     Evaluator, Packed, PackedBaseline, PeerCertificates, PlannedRun, ReadinessConfig, Standbys, StatusSummary,
+    is_dormant,
 };
 use crate::store::etcd::Ability;
 use crate::store::is_disk_full;
 use kernel::Engine;
 use kernel::model::{
-    Alert, AlertCause, AlertKey, Importance, Notice, NoticeKind, Now, PlanName, PlanReadiness, Readiness, Symptom,
+    Alert, AlertCause, AlertKey, Importance, Notice, NoticeKind, Now, PlanName, PlanReadiness, Readiness, RunKind,
+    ScenarioSettings, Symptom,
 };
-use kernel::report::protection::{Protection, Reason, Unprotected};
+use kernel::report::protection::{BrokenClaims, Protection, Reason, Unprotected};
 use kernel::report::readiness::{ReadinessChange, next_due, readiness_change};
-use kernel::report::view::{ReadinessView, ReceiverReadiness, StatusView};
+use kernel::report::view::{ReadinessView, ReceiverReadiness, ServiceClaims, StatusView};
 use kernel::wording::names::PlanNames;
 use providers::notify::NotifyFrom;
 use providers::sdk::clients::{Clients, in_background};
@@ -82,6 +85,7 @@ impl ReadinessMonitor {
         let (receivers_tx, receivers) = watch::channel(Vec::new());
         let receiver_task =
             monitor_receivers(config.subscribe(), Arc::clone(&clients), receivers_tx, notice_tx.clone());
+        let routers = RouterProofs::new(Arc::clone(&clients), status.clone());
         let evaluator = Evaluator::new(clients, presented);
         let monitor = Self(Arc::new(Shared {
             evaluator,
@@ -96,6 +100,7 @@ impl ReadinessMonitor {
             config_updates,
             status,
             standbys: Standbys::default(),
+            routers,
             baseline: PackedBaseline::default(),
             baseline_path,
             notices: notice_tx,
@@ -120,12 +125,23 @@ impl ReadinessMonitor {
     pub(crate) async fn first_obstacles<'a>(&self, runs: &'a [PlannedRun]) -> Option<(&'a PlanName, Vec<String>)> {
         let config = Arc::clone(&self.0.config.borrow());
         for run in runs {
-            let obstacles = self.0.evaluator.obstacles(&config, run, Instant::now() + PRECHECK_TIMEOUT).await;
+            let mut obstacles = self.0.evaluator.obstacles(&config, run, Instant::now() + PRECHECK_TIMEOUT).await;
+            obstacles.extend(self.harm_of(&config, run));
             if !obstacles.is_empty() {
                 return Some((&run.plan, obstacles));
             }
         }
         None
+    }
+
+    /// Returns the difference that refuses a switchover. It is the last result, since that knows the difference's age.
+    fn harm_of(&self, config: &ReadinessConfig, run: &PlannedRun) -> Option<String> {
+        let is_switchover = |scenario: &&ScenarioSettings| {
+            scenario.regions.as_ref().is_some_and(|pair| pair.switchover.as_ref() == Some(&run.plan))
+        };
+        let failover = config.scenarios_naming(&run.plan).find(is_switchover)?.plan.as_ref()?;
+        let harm = self.results().harm(config, failover).filter(|_| run.kind == RunKind::Graceful)?.to_owned();
+        Some(format!("{harm}; once it is corrected: `failoverd readiness --now`"))
     }
 
     /// Returns the importance of a notice that a plan is not ready or a service is unprotected.
@@ -171,7 +187,20 @@ impl ReadinessMonitor {
 
     /// Returns the services that this member could not fail over, or `None` before it has checked its plans.
     pub(crate) fn ability(&self, engine: &Engine, now: Now, status: &StatusView) -> Option<Ability> {
-        own_ability(engine, now, status, self.is_automatic().then_some(&*self.results()))
+        let config = Arc::clone(&self.0.config.borrow());
+        Knowledge::new((engine, now), &config, status, &self.results()).ability()
+    }
+
+    /// Returns the claims of each service, given what [`Self::status`] has returned.
+    pub(crate) fn claims(
+        &self,
+        engine: &Engine,
+        now: Now,
+        status: &StatusView,
+        broken: &[BrokenClaims],
+    ) -> Vec<ServiceClaims> {
+        let config = Arc::clone(&self.0.config.borrow());
+        Knowledge::new((engine, now), &config, status, &self.results()).claims(broken)
     }
 
     /// False if plans are checked only on request.
@@ -185,9 +214,9 @@ impl ReadinessMonitor {
     }
 
     /// Returns the engine's status, with all that the configuration and the results say about protection.
-    pub(crate) fn status(&self, engine: &Engine, now: Now) -> StatusView {
+    pub(crate) fn status(&self, engine: &Engine, now: Now) -> (StatusView, Vec<BrokenClaims>) {
         let config = Arc::clone(&self.0.config.borrow());
-        let status = engine.status_in(&config.layout, now);
+        let (status, broken) = engine.status_with_claims(&config.layout, now);
         let mut status = self.results().apply_to(&config, status);
         if is_disk_full(&self.0.state_file) {
             let detail =
@@ -196,7 +225,7 @@ impl ReadinessMonitor {
                 protection.unprotected = Some(Unprotected { reason: Reason::StateInDoubt, detail: detail.to_owned() });
             }
         }
-        status
+        (status, broken)
     }
 
     /// True until the plan or receiver of the alert `key` is found ready or is removed.
@@ -240,6 +269,7 @@ struct ReadinessTask {
     config_updates: watch::Receiver<Arc<ReadinessConfig>>,
     status: watch::Receiver<Arc<StatusView>>,
     standbys: Standbys,
+    routers: RouterProofs,
     baseline: PackedBaseline,
     baseline_path: PathBuf,
     notices: mpsc::Sender<Notice>,
@@ -275,7 +305,10 @@ impl ReadinessTask {
                     Ok(()) => self.reconfigure().await,
                     Err(_) => return,
                 },
-                () = self.monitor.0.check_requested.notified(), if !is_round_active => self.start_round().await,
+                () = self.monitor.0.check_requested.notified(), if !is_round_active => {
+                    self.routers.expire();
+                    self.start_round().await;
+                }
                 () = tokio::time::sleep_until(due.into()), if is_scheduled => self.start_round().await,
                 _ = sample_timer.tick() => self.sample_standbys(),
                 _ = renewal_timer.tick() => self.find_renewals(&config),
@@ -313,6 +346,7 @@ impl ReadinessTask {
         let config = self.config();
         let names: BTreeSet<&PlanName> = config.plans.iter().map(|plan| &plan.name).collect();
         self.monitor.results().plans.retain(|name, _| names.contains(name));
+        self.routers.expire();
         if config.is_automatic() || !self.round.is_empty() {
             self.start_round().await;
         }
@@ -380,7 +414,17 @@ impl ReadinessTask {
         for (plan, last_good) in plans.iter().zip(&last_good) {
             let (lags, last_good) = (self.standbys.lags(), last_good.as_ref());
             let check = evaluator.evaluate_summarized(config, plan, at, (Some(&*status), &summary), lags, last_good);
-            checks.push(in_background(names[&plan.name], check));
+            let is_failover = config
+                .scenarios_naming(&plan.name)
+                .any(|scenario| scenario.plan.as_ref() == Some(&plan.name) && !is_dormant(Some(&status), scenario));
+            let routers = &self.routers;
+            checks.push(in_background(names[&plan.name], async move {
+                let mut readiness = check.await;
+                if is_failover {
+                    routers.add_to(plan, &mut readiness).await;
+                }
+                readiness
+            }));
         }
         let results = futures::future::join_all(checks).await;
         let newest = self.latest_status();

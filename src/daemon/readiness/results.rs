@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::evidence::Evidence;
 use super::situation::situation;
 use crate::readiness::{Packed, ReadinessConfig};
 use kernel::model::{Aspect, Finding, Plan, PlanName, PlanReadiness, Readiness, WallTime};
@@ -11,7 +12,7 @@ use kernel::report::readiness::{combine, has_unchecked_move};
 use kernel::report::view::{PlanReadinessView, ScenarioView, StandbyState, StatusView};
 use kernel::wording::names::PlanNames;
 use providers::sdk::readiness::database::Question;
-use providers::sdk::readiness::spares_service;
+use providers::sdk::readiness::{AFFECTS, spares_service};
 
 /// A result that is older than this decides nothing.
 const MAX_AGE: Duration = Duration::from_secs(600);
@@ -30,6 +31,7 @@ pub(super) struct CheckedPlan {
     pub(super) readiness: Packed,
     /// The permission that it lacks.
     denial: Option<String>,
+    pub(super) evidence: Evidence,
     pub(super) summary: PlanReadinessView,
     /// The verdict without the findings that do not concern the service itself.
     deciding: Readiness,
@@ -53,9 +55,16 @@ impl Results {
             Readiness::Unknown { .. } => earlier_failure,
         };
         let denial = if readiness.verdict == Readiness::Ready { None } else { denial(&readiness) };
-        let readiness = Packed::new(&readiness);
-        self.plans
-            .insert(plan.name.clone(), CheckedPlan { readiness, denial, summary, deciding, failing_since, was_steady });
+        let (evidence, readiness) = (Evidence::of(plan, &readiness), Packed::new(&readiness));
+        let checked = CheckedPlan { readiness, denial, evidence, summary, deciding, failing_since, was_steady };
+        self.plans.insert(plan.name.clone(), checked);
+    }
+
+    /// Returns a difference between the two sides of a failover after which clients would fail. A database is compared
+    /// by the step that would make it a standby afterwards, because that knows both servers.
+    pub(super) fn harm(&self, config: &ReadinessConfig, failover: &PlanName) -> Option<&str> {
+        let mut plans = [failover].into_iter().chain(config.ways_back.get(failover));
+        plans.find_map(|plan| self.plans.get(plan)?.evidence.harm.as_deref())
     }
 
     /// Returns the failing plans that are due for another check. Most causes pass quickly, and until the next round their
@@ -164,7 +173,8 @@ impl Results {
         // In an outage, only the way out matters.
         if scenario.incident.is_none()
             && !matches!(deciding, Readiness::NotReady { .. })
-            && let Some(reason) = self.obstacle_on_way_back(config, plan)
+            && let Some(reason) =
+                self.harm(config, plan).map(str::to_owned).or_else(|| self.obstacle_on_way_back(config, plan))
         {
             return Some(PlanReadinessView { verdict: Readiness::NotReady { reason }, ..summary.clone() });
         }
@@ -172,7 +182,7 @@ impl Results {
     }
 
     /// Returns the reason that the lost region could not become a standby after this failover.
-    fn obstacle_on_way_back(&self, config: &ReadinessConfig, failover: &PlanName) -> Option<String> {
+    pub(super) fn obstacle_on_way_back(&self, config: &ReadinessConfig, failover: &PlanName) -> Option<String> {
         let reprotect = config.ways_back.get(failover)?;
         let reason = self.denial(reprotect)?;
         let plan = (PlanNames::from_iter([]).generated(reprotect))
@@ -183,9 +193,10 @@ impl Results {
 
 /// Returns the permission that a plan lacks.
 fn denial(plan: &PlanReadiness) -> Option<String> {
-    match combine(
-        plan.findings().filter(|(_, finding)| finding.aspect == Aspect::Permitted && !spares_service(finding)),
-    ) {
+    let is_permission = |finding: &Finding| {
+        finding.aspect == Aspect::Permitted && !spares_service(finding) && !finding.seen.contains_key(AFFECTS)
+    };
+    match combine(plan.findings().filter(|(_, finding)| is_permission(finding))) {
         Readiness::NotReady { reason } => Some(reason),
         Readiness::Ready | Readiness::Unknown { .. } => None,
     }

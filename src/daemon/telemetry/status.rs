@@ -11,7 +11,8 @@ use kernel::Engine;
 use kernel::journal::state::ledger::Ledger;
 use kernel::model::token::Token;
 use kernel::model::{Now, WallTime};
-use kernel::report::view::{ConfigView, StatusView};
+use kernel::report::protection::BrokenClaims;
+use kernel::report::view::{ConfigView, ServiceClaims, StatusView};
 
 /// Builds status views and holds the last published one.
 pub(crate) struct StatusPublisher {
@@ -46,13 +47,23 @@ impl StatusPublisher {
 
     /// Builds the status view, including the parts that the engine does not know.
     pub(crate) fn build_view(&self, engine: &Engine, now: Now) -> StatusView {
+        self.build(engine, now).0
+    }
+
+    /// Builds the claims behind each service's protection. Their texts cost too much to be part of every status.
+    pub(crate) fn build_claims(&self, engine: &Engine, now: Now) -> Vec<ServiceClaims> {
+        let (status, broken) = self.build(engine, now);
+        self.readiness.claims(engine, now, &status, &broken)
+    }
+
+    fn build(&self, engine: &Engine, now: Now) -> (StatusView, Vec<BrokenClaims>) {
         let local_name = &engine.settings().name;
         let members = self.roster.as_ref().map(|roster| roster.borrow().view(local_name, engine.membership()));
-        let mut status = self.readiness.status(engine, now);
+        let (mut status, broken) = self.readiness.status(engine, now);
         if let Some(roster) = &self.roster {
             roster.borrow().apply_to(&mut status);
         }
-        StatusView { members, config: self.config.clone(), receivers: self.readiness.receivers(), ..status }
+        (StatusView { members, config: self.config.clone(), receivers: self.readiness.receivers(), ..status }, broken)
     }
 
     pub(crate) fn publish(&self, view: StatusView) {

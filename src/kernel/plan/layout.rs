@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::model::{FailureDomain, OnSilentWitnesses, Settings, VantageId};
+use crate::model::{
+    ExpectedState, FailureDomain, Health, OnSilentWitnesses, ProbeName, ScenarioSettings, Settings, Truth, VantageId,
+};
 
 /// The locations that the engine's settings lack. No decision depends on them: they only judge protection.
 #[derive(Clone, Debug, Default)]
@@ -17,6 +19,22 @@ pub struct Layout {
     pub anchors: Vec<Site>,
     /// The receivers that reach operators.
     pub receivers: Vec<Site>,
+    /// The probes that ask an API in their target's region. They are unknown, and not down, when that region is lost.
+    pub api_probes: BTreeSet<ProbeName>,
+    /// What is known of this daemon's place.
+    pub daemon: DaemonPlace,
+}
+
+/// What a configuration shows of the place of its daemon.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum DaemonPlace {
+    /// It is [`Settings::domain`].
+    #[default]
+    Named,
+    /// It is not named, but the daemon shares its machine with an application in this region.
+    Beside(FailureDomain),
+    Unknown,
 }
 
 /// A named thing and its location.
@@ -68,11 +86,47 @@ pub enum Shortfall {
 }
 
 impl Layout {
+    /// Returns the place with which this daemon would be lost.
+    pub fn daemon_domain<'a>(&'a self, settings: &'a Settings) -> &'a FailureDomain {
+        match &self.daemon {
+            DaemonPlace::Beside(region) => region,
+            DaemonPlace::Named | DaemonPlace::Unknown => &settings.domain,
+        }
+    }
+
+    /// Returns a probe that keeps a service from noticing the loss of its region: the condition needs it to be down,
+    /// and it would be unknown, because its API is lost too.
+    pub fn blinding_probe<'a>(&self, settings: &Settings, scenario: &'a ScenarioSettings) -> Option<&'a ProbeName> {
+        let lost = &scenario.regions.as_ref()?.from;
+        // A probe without a region may be lost too, as one of the service's public name is.
+        let is_lost = |probe: &ProbeName| {
+            settings.probe(probe).is_some_and(|probe| probe.region.as_ref().is_none_or(|region| region == lost))
+        };
+        let is_silent = |probe: &ProbeName| self.api_probes.contains(probe) && is_lost(probe);
+        let is_met = |of_silent: Health| {
+            let truth = scenario.when.evaluate(&mut |subject| {
+                let health = match &subject.probe {
+                    probe if is_silent(probe) => of_silent,
+                    probe if is_lost(probe) => Health::Down,
+                    _ => Health::Up,
+                };
+                match ExpectedState::from(health) {
+                    state if state == subject.is => Truth::True,
+                    ExpectedState::Unknown => Truth::Unknown,
+                    _ => Truth::False,
+                }
+            });
+            truth == Truth::True
+        };
+        let mut probes = scenario.when.subjects().into_iter().map(|subject| &subject.probe);
+        probes.find(|probe| is_silent(probe)).filter(|_| !is_met(Health::Unknown) && is_met(Health::Down))
+    }
+
     /// Returns what would be missing without `region` and the `silent` vantages, the most serious first.
     pub fn shortfalls(&self, settings: &Settings, region: &str, silent: &[&VantageId]) -> Vec<Shortfall> {
         let others = settings.witnesses.iter().map(|witness| (&witness.name, &witness.domain));
         let (lost, left): (Vec<_>, Vec<_>) = others
-            .chain([(&settings.name, &settings.domain)])
+            .chain([(&settings.name, self.daemon_domain(settings))])
             .partition(|(name, domain)| is_in(domain, region) || silent.contains(name));
         let mut shortfalls = Vec::new();
         if !left.iter().any(|(name, _)| **name == settings.name || self.members.contains(*name)) {

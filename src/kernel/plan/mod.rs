@@ -34,7 +34,7 @@ pub(crate) use recovery_time::{indexed_recovery_budget, longest_ttl, ttl_of_step
 pub use recovery_time::{pause_of_switchover, time_to_promotion};
 pub use region::{RegionOutlook, TightestService, Wave, predict_regions};
 #[doc(hidden)]
-pub use router_check::checked_route;
+pub use router_check::{checked_route, router_check};
 pub use step_graph::{CriticalPath, Cycle, ancestors, ancestors_by_distance, critical_path, topological_order};
 pub(crate) use step_graph::{StepGraph, critical_path_total};
 pub use units::Units;

@@ -26,6 +26,13 @@ pub fn checked_route(spec: &ActionSpec) -> Option<ActionSpec> {
     Some(ActionSpec { kind, params, effect: EffectKind::Route, ..spec.clone() })
 }
 
+/// Returns the action that checks the router of `route`.
+#[doc(hidden)]
+pub fn router_check(route: &ActionSpec) -> ActionSpec {
+    let params = json!({ ROUTE_KIND: route.kind, ROUTE_PARAMETERS: route.params });
+    ActionSpec { kind: KIND.into(), effect: EffectKind::Verify, params, ..route.clone() }
+}
+
 pub(crate) fn is_router_check(step: &Step) -> bool {
     step.work.action().is_some_and(|spec| spec.effect == EffectKind::Verify && spec.kind == KIND.into())
 }
@@ -47,11 +54,10 @@ pub(crate) fn router_checks(plan: &Plan, needs_proof: impl Fn(&ActionSpec) -> bo
         // The output of an earlier step is not known yet.
         let spec =
             route.work.action().filter(|spec| Reference::find_all(&spec.params).is_empty() && needs_proof(spec))?;
-        let params = json!({ ROUTE_KIND: spec.kind, ROUTE_PARAMETERS: spec.params });
         targets.insert(spec.target.clone()).then(|| Step {
             name: StepName::new(format!("check-{}", route.name)),
             after: Vec::new(),
-            work: Work::Action(ActionSpec { kind: KIND.into(), effect: EffectKind::Verify, params, ..spec.clone() }),
+            work: Work::Action(router_check(spec)),
             on_error: OnError::Park,
             estimate: HumanDuration::secs(1),
             terms: Terms::default(),

@@ -11,6 +11,8 @@ use crate::report::view::{PlanReadinessView, ScenarioView, StatusView, UnreadyPl
 use crate::wording::list_names;
 use crate::wording::names::plan_phrase;
 
+#[doc(hidden)]
+pub use crate::report::view::protection::BrokenClaims;
 pub use crate::report::view::protection::{Protection, Reason, Unprotected};
 
 /// A change is announced once it has lasted this long.

@@ -19,6 +19,7 @@ pub mod probes;
 mod receiver;
 pub mod route_probe;
 mod step_action;
+mod workloads;
 
 #[doc(hidden)]
 pub use self::{
@@ -27,6 +28,7 @@ pub use self::{
     probe_config::{ProbeConfig, probe_kinds},
     receiver::{Receiver, receiver_kinds},
     step_action::StepAction,
+    workloads::compare_workloads,
 };
 #[doc(hidden)]
 pub use builder::record_ttl;

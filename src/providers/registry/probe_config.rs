@@ -63,6 +63,16 @@ impl<'a> ProbeConfig<'a> {
         }
     }
 
+    /// True if it learns of its target from an API in the target's region, whose silence is no outage.
+    pub fn asks_regional_api(&self) -> bool {
+        match self.name() {
+            "rds" | "elasticache" | "velero" => true,
+            // With `readyz`, the API server itself is the target.
+            "kubernetes" => self.to_json()["kubernetes"]["readyz"] != true,
+            name => name.starts_with("cloudwatch"),
+        }
+    }
+
     pub fn cloud_limit(&self) -> Option<(&'static str, u32)> {
         match &self.0 {
             Table::Released(kind) => kind.cloud_limit(),

@@ -82,6 +82,9 @@ impl World<'_> {
                 Some(ProbeObservation::up(LATENCY))
             }
             Subject::Application { .. } => Some(ProbeObservation::down(CauseKind::Unhealthy, "")),
+            Subject::Other if self.is_api_lost(probe, is_linked) => {
+                Some(ProbeObservation::unknown(CauseKind::ControlPlane, "no response"))
+            }
             Subject::Other => match self.databases.behind(self.targets.name(probe)).map(|id| (id, &self.databases[id]))
             {
                 Some((_, server @ Server { provider: Some(provider), .. })) => {
@@ -94,6 +97,12 @@ impl World<'_> {
             },
         };
         self.targets.observe(probe, vantage, answer)
+    }
+
+    /// True if the probe asks an API that is lost with its region, or out of reach.
+    fn is_api_lost(&self, probe: usize, is_linked: bool) -> bool {
+        let is_lost = self.watched[probe].region.as_ref().is_some_and(|region| self.network.is_lost(region.as_str()));
+        (is_lost || !is_linked) && self.model.layout.api_probes.contains(self.targets.name(probe))
     }
 
     fn ask_process(&self, service: &Service, region: usize, process: usize, place: &str) -> ProbeObservation {

@@ -83,7 +83,7 @@ impl World {
         }
         let size = [("AutoScalingGroupName", "web"), ("DesiredCapacity", "3")];
         moto.query("autoscaling", REGIONS[0], "SetDesiredCapacity", &size).await?;
-        moto.query("sns", REGIONS[1], "CreateTopic", &[("Name", "pager")]).await?;
+        moto.query("sns", "eu-north-1", "CreateTopic", &[("Name", "pager")]).await?;
         let zone = moto.create_zone("shop.example").await?;
         moto.upsert_alias(&zone, RECORD, ADDRESSES[0], BALANCER_ZONE).await?;
         std::fs::write(shop.config(), readme_config(&moto, &shop, &zone)?)?;

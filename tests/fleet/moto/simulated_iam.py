@@ -30,7 +30,7 @@ def simulate_principal_policy(self):
 
 def deny(action, decision):
     """From now on the simulator decides so of an action."""
-    if decision not in ("explicitDeny", "implicitDeny"):
+    if decision not in ("allowed", "explicitDeny", "implicitDeny"):
         raise ValueError(f"no decision: {decision}")
     DENIED[action] = decision
     return {}

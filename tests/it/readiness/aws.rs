@@ -2,8 +2,9 @@
 
 use anyhow::{Result, ensure};
 use kernel::model::Aspect;
+use serde_json::json;
 
-use super::{check_finding, evaluate_readiness, evaluate_with_baseline, get_finding, precheck};
+use super::{check_finding, evaluate_failover, evaluate_readiness, evaluate_with_baseline, get_finding, precheck};
 use crate::actions::aws_clients;
 use fleet::aws::moto::{Fault, FaultKind, Moto};
 
@@ -82,7 +83,7 @@ async fn iam_denial_is_detected() -> Result<()> {
     let has_region = |params: String| params.contains("aws:RequestedRegion") && params.contains(r#""us-west-2""#);
     ensure!(simulations.iter().any(|call| has_region(call.params.to_string())), "{simulations:?}");
     let obstacles = precheck(PROMOTE_STEP, &clients).await?;
-    ensure!(obstacles.is_empty(), "a simulation blocks the move: {obstacles:?}");
+    ensure!(obstacles.concat().contains("denies it"), "a planned move would fence first: {obstacles:?}");
 
     moto.inject_fault(Fault::new(FaultKind::AccessDenied).action("SimulatePrincipalPolicy")).await?;
     check_finding(
@@ -199,4 +200,27 @@ async fn records_that_route_53_swaps_by_itself_endanger_only_a_service_with_a_da
         ensure!(finding.is_ok() == is_objected, "{readiness:#?}");
     }
     Ok(())
+}
+
+#[tokio::test]
+async fn standby_that_runs_another_release_is_not_ready() -> Result<()> {
+    const SERVICE: &str = "[services.shop]\nregions = ['us-east-1', 'us-west-2']\nrto = '1h'\n\
+        health = 'http://127.0.0.1:9/{region}'\ncompute.ecs = { cluster = 'shop', service = 'api', desired_count = 2 }";
+    let moto = Moto::start().await?;
+    for (region, release) in [("us-east-1", 9), ("us-west-2", 1)] {
+        let image = format!("registry.{region}.example/api:{release}");
+        let containers = json!([{ "name": "api", "image": image, "memory": 128 }]);
+        for (action, body) in [
+            ("CreateCluster", json!({ "clusterName": "shop" })),
+            ("RegisterTaskDefinition", json!({ "family": "api", "containerDefinitions": containers })),
+            (
+                "CreateService",
+                json!({ "cluster": "shop", "serviceName": "api", "taskDefinition": "api", "desiredCount": 1 }),
+            ),
+        ] {
+            moto.json("ecs", region, &format!("AmazonEC2ContainerServiceV20141113.{action}"), body).await?;
+        }
+    }
+    let readiness = evaluate_failover(SERVICE, &aws_clients(moto.port())).await?;
+    check_finding(&readiness, Aspect::Matches, "(release)", "not_ready", "the image of api is api:9, and api:1 there")
 }

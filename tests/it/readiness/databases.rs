@@ -8,6 +8,7 @@ use kernel::model::Aspect;
 use super::{check_finding, evaluate_readiness, evaluate_with_baseline, get_finding};
 use crate::actions::{clients, secret_file};
 use fleet::eventually;
+use fleet::servers::mysql::{Mysql, Product};
 use fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
 
 #[tokio::test]
@@ -42,5 +43,26 @@ async fn standby_must_match_cluster_and_be_streaming() -> Result<()> {
     })
     .await?;
     ensure!(standby.is_in_recovery().await?, "it was only looked at");
+    Ok(())
+}
+
+#[tokio::test]
+async fn mysql_replica_is_compared_with_its_primary() -> Result<()> {
+    for product in [Product::Mariadb, Product::Mysql84] {
+        let [primary, replica] = Mysql::pair(product).await?;
+        let ((_own, url), (_other, source)) = (secret_file(&replica.url())?, secret_file(&primary.url())?);
+        let step =
+            format!("promote.mysql.promote = {{ url.file = {}, source.file = {} }}", url["file"], source["file"]);
+        let clients = Arc::new(clients());
+        let alike = evaluate_readiness(&step, "", &clients).await?;
+        let summary = get_finding(&alike, Aspect::Matches, "(differences)")?;
+        ensure!(summary.measured.keys().eq(["compared"]), "{summary:?}");
+
+        primary.sql("SET GLOBAL time_zone = '+02:00', max_connections = 321").await?;
+        let unlike = evaluate_readiness(&step, "", &clients).await?;
+        check_finding(&unlike, Aspect::Matches, "(time_zone)", "not_ready", "the time zone is 14:00")?;
+        let summary = get_finding(&unlike, Aspect::Matches, "(differences)")?;
+        ensure!(summary.measured["on the primary"].contains("max_connections is 321"), "{summary:?}");
+    }
     Ok(())
 }

@@ -5,6 +5,7 @@ mod cloudnativepg;
 mod mysql;
 mod pairs;
 mod patroni;
+mod protection;
 mod sentinel;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_failoverd");

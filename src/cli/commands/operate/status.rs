@@ -6,7 +6,7 @@ use crate::cli::context::{Context, now};
 use crate::cli::exit::{Failure, print};
 use crate::cli::render::operate::explain::{render_explain, render_scenarios};
 use crate::cli::render::operate::run::render_run;
-use crate::cli::render::operate::status::{render_full_status, render_status_within};
+use crate::cli::render::operate::status::{render_all, render_status_within};
 use crate::cli::render::style::terminal_size;
 use crate::cli::service_names::{is_run_of, scenarios_of};
 
@@ -16,12 +16,13 @@ use crate::cli::service_names::{is_run_of, scenarios_of};
 /// Returns a [`Failure`] if the request fails.
 pub(crate) async fn status(context: &Context, all: bool) -> Result<(), Failure> {
     let view = context.client.status().await?;
+    let claims = if context.json { Vec::new() } else { context.client.claims().await };
     context.print_view(&view, || {
         let height = terminal_size(std::io::stdout()).map(|(_, lines)| lines);
         if all {
-            render_full_status(&view, now(), &context.style)
+            render_all(&view, &claims, now(), &context.style)
         } else {
-            render_status_within(&view, now(), &context.style, height)
+            render_status_within((&view, &claims), now(), &context.style, height)
         }
     })
 }

@@ -327,7 +327,7 @@ impl Screen {
         if let (OutputMode::Terminal(bar), Some(view)) = (&self.mode, &self.last) {
             // Detect the width again, because the terminal may have been resized.
             self.style.width = Style::detect().width;
-            bar.set_message(fit_to_terminal(&render_status_within(view, now(), &self.style, terminal_height())));
+            bar.set_message(fit_to_terminal(&render_status_within((view, &[]), now(), &self.style, terminal_height())));
             bar.tick();
         }
         Ok(())
@@ -336,10 +336,9 @@ impl Screen {
     fn show_disconnected(&mut self, since: Duration) -> Result<(), Failure> {
         match &mut self.mode {
             OutputMode::Terminal(bar) => {
-                let frame = self
-                    .last
-                    .as_ref()
-                    .map_or(String::new(), |view| render_status_within(view, now(), &self.style, terminal_height()));
+                let frame = self.last.as_ref().map_or(String::new(), |view| {
+                    render_status_within((view, &[]), now(), &self.style, terminal_height())
+                });
                 let text = format!("! the daemon has not answered for {}; trying again", format_whole_seconds(since));
                 bar.set_message(fit_to_terminal(&format!("{frame}{}", self.style.paint(Tone::Bad, &text))));
                 bar.tick();

@@ -184,6 +184,14 @@ fn layout_notes(loaded: &Loaded) -> Vec<String> {
             _ => "To protect both directions, run one daemon in a third region, or three members in three regions.",
         });
     }
+    for scenario in settings.scenarios.iter().filter(|own| own.regions.as_ref().is_some_and(|pair| pair.is_initial)) {
+        let Some(probe) = layout.blinding_probe(settings, scenario) else { continue };
+        notes.push(format!(
+            "{} would not notice the loss of its region, because {probe} would be unknown.",
+            scenario.service
+        ));
+        remedies.insert("Give it a `health` check or a database login, and let `when` do without that probe.");
+    }
     if regions.len() > 1 && loaded.file.daemon.failure_domain.is_none() && layout.members.is_empty() {
         remedies.insert("Run this daemon in a third region, and name that in daemon.failure_domain.");
     }

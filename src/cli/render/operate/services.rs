@@ -8,10 +8,10 @@ use crate::cli::render::Style;
 use crate::cli::render::style::{Tone, sanitize};
 use crate::cli::render::time::timestamp;
 use kernel::model::response::saved_copy::SavedCopy;
-use kernel::model::time_format::format_span;
+use kernel::model::time_format::{format_span, format_whole_seconds};
 use kernel::model::{HumanDuration, RegionName, ServiceName, WallTime};
 use kernel::report::protection::{Protection, Reason, Unprotected};
-use kernel::report::view::{ScenarioView, StandbyView, StatusView};
+use kernel::report::view::{ClaimState, ClaimView, ScenarioView, ServiceClaims, StandbyView, StatusView};
 
 /// On a terminal, more notes than this are summarized, so that the table stays on the screen.
 const MAX_NOTES: usize = 3;
@@ -29,6 +29,11 @@ pub(crate) struct ServiceSummary<'a> {
     since: Option<WallTime>,
     protected: bool,
     unprotected: Option<&'a Unprotected>,
+    /// The five claims that make up its protection.
+    claims: &'a [ClaimView],
+    /// The sentence for a service that is protected, with a claim that is not proved.
+    #[serde(skip)]
+    unproved: Option<String>,
     /// The region that a failover would choose now.
     target: Option<&'a RegionName>,
     standbys: &'a [StandbyView],
@@ -50,7 +55,11 @@ struct AgedCopy<'a> {
 }
 
 /// Returns a summary of each service. For a service without `regions`, its most severe scenario with a plan counts.
-pub(crate) fn summarize_services<'a>(view: &'a StatusView, copies: &'a [SavedCopy]) -> Vec<ServiceSummary<'a>> {
+pub(crate) fn summarize_services<'a>(
+    view: &'a StatusView,
+    claims: &'a [ServiceClaims],
+    copies: &'a [SavedCopy],
+) -> Vec<ServiceSummary<'a>> {
     let mut saved_copies: HashMap<&ServiceName, Vec<AgedCopy<'_>>> = HashMap::new();
     for copy in copies {
         let age = HumanDuration::secs(view.at.since(copy.saved_at).as_secs());
@@ -74,8 +83,11 @@ pub(crate) fn summarize_services<'a>(view: &'a StatusView, copies: &'a [SavedCop
         let watched =
             moved.map_or(scenario.and_then(|scenario| scenario.region.as_ref()), |moved| moved.region.as_ref());
         let failover = if moved.is_none() { scenario } else { None };
+        let claims = ServiceClaims::find(claims, service.as_str());
         ServiceSummary {
             service,
+            claims: claims.map_or(&[], |own| &own.claims),
+            unproved: claims.and_then(ServiceClaims::describe_unproved).filter(|_| unprotected.is_none()),
             region: if serving.contains_key(service) {
                 None
             } else {
@@ -136,6 +148,13 @@ pub(crate) fn render_services(services: &[ServiceSummary<'_>], now: WallTime, st
             format!("{count} services are unprotected. For the reason: `failoverd services {first}`")
         });
     }
+    let unproved: Vec<_> = services.iter().filter(|summary| summary.unproved.is_some()).collect();
+    if unproved.len() > MAX_NOTES {
+        let (count, first) = (unproved.len(), unproved[0].service);
+        notes.push(format!("{count} services are protected, not proved. For the reason: `failoverd services {first}`"));
+    } else {
+        notes.extend(unproved.iter().filter_map(|summary| summary.unproved.clone()));
+    }
     for summary in services {
         let standbys = summary.standbys.iter().map(|standby| format!("{} ({})", standby.region, standby.state));
         let standbys = Some(standbys.collect::<Vec<_>>().join(", ")).filter(|text| !text.is_empty());
@@ -151,6 +170,7 @@ pub(crate) fn render_services(services: &[ServiceSummary<'_>], now: WallTime, st
             style.cell(Tone::Head, summary.service.as_str()),
             style.cell(Tone::Plain, if regions.is_empty() { "-".to_owned() } else { regions.join(", ") }),
             match summary.unprotected.map(|why| why.reason) {
+                None if summary.unproved.is_some() => style.cell(Tone::Plain, "yes, not proved"),
                 None => style.cell(Tone::Good, "yes"),
                 Some(Reason::AlertOnly) => style.cell(Tone::Warn, "would be"),
                 Some(_) => style.cell(Tone::Bad, "no"),
@@ -170,4 +190,19 @@ pub(crate) fn render_services(services: &[ServiceSummary<'_>], now: WallTime, st
         notes.extend(next.map(|at| format!("{service} is next switched over at {}", timestamp(now, at))));
     }
     style.fit(table, &[7, 5, 3, 6, 4]) + &notes.iter().map(|note| sanitize(note) + "\n").collect::<String>()
+}
+
+/// Renders the five claims of a service, each with its evidence and its age.
+pub(crate) fn render_claims(summary: &ServiceSummary<'_>, now: WallTime, style: &Style) -> String {
+    let mut text = String::new();
+    for ClaimView { claim, state, evidence, at } in summary.claims {
+        let tone = match state {
+            ClaimState::Proved => Tone::Good,
+            ClaimState::NotProved => Tone::Warn,
+            ClaimState::Broken => Tone::Bad,
+        };
+        let (state, age) = (style.paint(tone, &state.to_string()), format_whole_seconds(now.since(*at)));
+        text += &format!("{claim}: {state}: {} ({age} ago)\n", sanitize(evidence));
+    }
+    if text.is_empty() { text } else { style.wrap(&format!("\n{text}")) }
 }

@@ -12,7 +12,7 @@ use crate::cli::render::style::{Style, Tone, render_table, sanitize};
 use crate::cli::render::time::{format_span, format_whole_seconds, relative, timestamp};
 use kernel::model::{Decision, Facts, Health, HoldReason, Readiness, Role, Truth, WallTime, time_format};
 use kernel::report::request_text::list_names;
-use kernel::report::view::{ProbeView, ScenarioView, StatusView};
+use kernel::report::view::{ProbeView, ScenarioView, ServiceClaims, StatusView};
 use kernel::wording::holds::describe_hold;
 use kernel::wording::names::PlanNames;
 
@@ -27,17 +27,22 @@ const SHORTER_LIMITS: [(usize, usize); 6] = [(8, MAX_ROWS), (8, 8), (4, 4), (2, 
 /// Renders the overview: tables first, then problems, and approval requests last so that they stay visible on a
 /// terminal. Long tables show only unhealthy rows.
 pub fn render_status(view: &StatusView, now: WallTime, style: &Style) -> String {
-    render_status_within(view, now, style, None)
+    render_status_within((view, &[]), now, style, None)
 }
 
 /// Renders as much of the overview as fits on a terminal with `height` lines.
-pub(crate) fn render_status_within(view: &StatusView, now: WallTime, style: &Style, height: Option<u16>) -> String {
-    let mut text = render(view, now, style, MAX_ROWS, MAX_ROWS);
+pub(crate) fn render_status_within(
+    (view, claims): (&StatusView, &[ServiceClaims]),
+    now: WallTime,
+    style: &Style,
+    height: Option<u16>,
+) -> String {
+    let mut text = render(view, claims, now, style, MAX_ROWS, MAX_ROWS);
     // The last line is for the prompt.
     let max_lines = style.width.map_or(usize::MAX, |_| usize::from(height.unwrap_or(24)).saturating_sub(1));
     for (max_probes, max_rows) in SHORTER_LIMITS {
         if text.lines().count() > max_lines {
-            text = render(view, now, style, max_probes, max_rows);
+            text = render(view, claims, now, style, max_probes, max_rows);
         }
     }
     text
@@ -45,11 +50,23 @@ pub(crate) fn render_status_within(view: &StatusView, now: WallTime, style: &Sty
 
 /// Renders the overview with all rows, including healthy ones.
 pub fn render_full_status(view: &StatusView, now: WallTime, style: &Style) -> String {
-    render(view, now, style, usize::MAX, usize::MAX)
+    render_all(view, &[], now, style)
 }
 
-fn render(view: &StatusView, now: WallTime, style: &Style, max_probes: usize, max_rows: usize) -> String {
-    let mut text = render_protection(view, style, max_rows);
+/// Like [`render_full_status`], with what is not proved.
+pub(crate) fn render_all(view: &StatusView, claims: &[ServiceClaims], now: WallTime, style: &Style) -> String {
+    render(view, claims, now, style, usize::MAX, usize::MAX)
+}
+
+fn render(
+    view: &StatusView,
+    claims: &[ServiceClaims],
+    now: WallTime,
+    style: &Style,
+    max_probes: usize,
+    max_rows: usize,
+) -> String {
+    let mut text = render_protection(view, claims, style, max_rows);
     let mode_by = view.mode_by.as_deref().map_or(String::new(), |by| format!(", set by {by}"));
     let _ = writeln!(
         text,
@@ -82,10 +99,15 @@ fn render(view: &StatusView, now: WallTime, style: &Style, max_probes: usize, ma
 }
 
 /// Renders the line that says whether the services are protected. With several services, the unprotected ones follow.
-fn render_protection(view: &StatusView, style: &Style, max_rows: usize) -> String {
+fn render_protection(view: &StatusView, claims: &[ServiceClaims], style: &Style, max_rows: usize) -> String {
     let unprotected: Vec<_> = view.protection.iter().filter(|entry| entry.unprotected.is_some()).collect();
+    let mut unproved: Vec<String> = claims.iter().filter_map(ServiceClaims::describe_unproved).collect();
     let (tone, first) = match (view.protection.as_slice(), unprotected.len()) {
         ([], _) => return String::new(),
+        ([_], 0) if !unproved.is_empty() => (Tone::Plain, unproved.remove(0)),
+        (services, 0) if !unproved.is_empty() => {
+            (Tone::Plain, format!("all {} services are protected, {} not proved", services.len(), unproved.len()))
+        }
         ([only], count) => (if count == 0 { Tone::Good } else { Tone::Bad }, only.to_string()),
         (services, 0) => (Tone::Good, format!("all {} services are protected", services.len())),
         (services, count) => (Tone::Bad, format!("unprotected: {count} of {} services", services.len())),

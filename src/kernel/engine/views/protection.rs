@@ -21,7 +21,7 @@ use crate::model::{Health, Hold, Mode, Now, PolicyDecision, ProbeName, Role, Sce
 use crate::plan::application::application_probes;
 use crate::plan::layout::Layout;
 use crate::plan::{home_region, target_region};
-use crate::report::protection::{Protection, Reason, Unprotected};
+use crate::report::protection::{BrokenClaims, Protection, Reason, Unprotected};
 use crate::report::view::{ScenarioView, StandbyState, VantageView};
 use crate::wording::views::ProtectionGap;
 
@@ -66,6 +66,7 @@ fn meaning(guard: GuardName, hold: &Hold) -> Option<Reason> {
     }
 }
 
+/// Returns the protection of each service, which is the worst of its broken claims, and those claims.
 pub(crate) fn service_protection(
     inputs: Inputs<'_>,
     now: Now,
@@ -73,7 +74,7 @@ pub(crate) fn service_protection(
     layout: &Layout,
     vantages: &[VantageView],
     budgets: &ObservedBudgets,
-) -> Vec<Protection> {
+) -> (Vec<Protection>, Vec<BrokenClaims>) {
     let mut loss = RegionLoss::new(inputs, now, layout, vantages);
     let mut services: BTreeMap<&ServiceName, Vec<(&ScenarioSettings, &Evaluated)>> = BTreeMap::new();
     for evaluated in views {
@@ -87,68 +88,63 @@ pub(crate) fn service_protection(
         if acts {
             scenarios.retain(|(_, evaluated)| evaluated.view.mode != Mode::AlertOnly);
         }
-        let mut protection = Protection { service: service.clone(), unprotected: None };
+        let mut broken = BrokenClaims::default();
         if scenarios.is_empty() {
-            protection.mark_unprotected(Reason::NoPlan, || ProtectionGap::NoPlan.to_string());
-            return protection;
+            broken.mark(Reason::NoPlan, || ProtectionGap::NoPlan.to_string());
+        } else if !acts {
+            broken.mark(Reason::AlertOnly, || ProtectionGap::AlertOnly.to_string());
         }
         // A service with several regions needs only one of them as a target.
         let mut targets = Vec::new();
         for (scenario, evaluated) in scenarios {
-            if let Some(Unprotected { reason, detail }) = loss.check_survivors(scenario, &evaluated.view) {
-                protection.mark_unprotected(reason, || detail);
+            loss.check_survivors(scenario, &evaluated.view, &mut broken);
+            let mut own = BrokenClaims::default();
+            let index = inputs.decider.scenario_index(&scenario.name);
+            let direction = index.and_then(|index| Direction::at(inputs.settings, index));
+            match direction {
+                Some(direction) => check_target(inputs, now, direction, evaluated, &mut loss, &mut own),
+                None => weaken(inputs, now, &mut own, scenario, evaluated),
             }
-            let too_slow = budgets.too_slow.get(&scenario.name);
-            let too_slow = too_slow.map(|detail| Unprotected { reason: Reason::PlanNotReady, detail: detail.clone() });
-            match inputs.decider.scenario_index(&scenario.name).and_then(|index| Direction::at(inputs.settings, index))
-            {
-                Some(direction) => {
-                    targets.push(target_protection(inputs, now, direction, evaluated, &mut loss).or(too_slow))
-                }
-                None => {
-                    weaken(inputs, now, &mut protection, scenario, evaluated);
-                    protection.unprotected = protection.unprotected.or(too_slow);
-                }
+            if let Some(detail) = budgets.too_slow.get(&scenario.name).filter(|_| own.worst().is_none()) {
+                own.mark(Reason::PlanNotReady, || detail.clone());
+            }
+            if direction.is_some() {
+                targets.push(own);
+            } else {
+                broken.merge(own);
             }
         }
-        let best = targets.into_iter().min_by_key(|target| target.as_ref().map(|target| target.reason));
-        if let Some(Unprotected { reason, detail }) = best.flatten() {
-            protection.mark_unprotected(reason, || detail);
-        }
-        if !acts {
-            protection.mark_unprotected(Reason::AlertOnly, || ProtectionGap::AlertOnly.to_string());
-        }
-        protection
+        let best = targets.into_iter().min_by_key(|target| target.worst().map(|why| why.reason));
+        broken.merge(best.unwrap_or_default());
+        (Protection { service: service.clone(), unprotected: broken.worst().cloned() }, broken)
     };
-    services.into_iter().map(protection).collect()
+    services.into_iter().map(protection).unzip()
 }
 
-/// Returns the reason that the service could not be failed over along this direction.
-fn target_protection(
+/// Marks what would keep the service from being failed over along this direction.
+fn check_target(
     inputs: Inputs<'_>,
     now: Now,
     direction: Direction<'_>,
     evaluated: &Evaluated,
     loss: &mut RegionLoss<'_>,
-) -> Option<Unprotected> {
-    let mut protection = Protection { service: direction.service().clone(), unprotected: None };
-    weaken(inputs, now, &mut protection, direction.scenario, evaluated);
+    broken: &mut BrokenClaims,
+) {
+    weaken(inputs, now, broken, direction.scenario, evaluated);
     let directions = active_directions(inputs.settings, inputs, direction.service());
     if let Some(lead) = directions.iter().find_map(|direction| direction.awaited_move(inputs)) {
-        protection.mark_unprotected(Reason::RunActive, || ProtectionGap::DatabaseMoves { run: &lead.id }.to_string());
+        broken.mark(Reason::RunActive, || ProtectionGap::DatabaseMoves { run: &lead.id }.to_string());
     }
     if let Some(conflict) = inputs.ledger.roles.get(direction.service()).and_then(|roles| roles.conflict.as_ref()) {
-        protection.mark_unprotected(Reason::RoleConflict, || conflict.clone());
+        broken.mark(Reason::RoleConflict, || conflict.clone());
     }
     if let Some(other) = stored_sharers(inputs.ledger, direction.service()).next() {
         let gap = ProtectionGap::SharesServer { service: direction.service(), other };
-        protection.mark_unprotected(Reason::PlanNotReady, || gap.to_string());
+        broken.mark(Reason::PlanNotReady, || gap.to_string());
     }
     let takes_writes = |other: &Direction<'_>| Observed::new(inputs, now, *other).target() == Database::Writable;
     if let Some(other) = directions.iter().find(|other| other.index != direction.index && takes_writes(other)) {
-        protection.mark_unprotected(Reason::NeedsReprotect, || {
-            standby_fact(*other, StandbyState::NeedsReprotect).to_string()
-        });
+        broken.mark(Reason::NeedsReprotect, || standby_fact(*other, StandbyState::NeedsReprotect).to_string());
     }
     let state = standby_state(inputs, now, direction);
     let reason = match state {
@@ -161,17 +157,19 @@ fn target_protection(
         let mut standbys = Observed::new(inputs, now, direction).targets();
         let error = standbys.find_map(|standby| standby.facts.as_ref()?.replication_error.as_deref());
         let state = standby_fact(direction, state);
-        protection.mark_unprotected(reason, || match error {
+        broken.mark(reason, || match error {
             Some(error) => ProtectionGap::ReplicationFails { state, error }.to_string(),
             None => state.to_string(),
         });
     }
-    protection.unprotected.or_else(|| loss.check_move(direction)).or_else(|| {
-        Some(Unprotected {
-            reason: Reason::Vetoed,
-            detail: left_to_operator(inputs, &directions, evaluated.view.mode)?,
-        })
-    })
+    if broken.worst().is_some() {
+        return;
+    }
+    if let Some(Unprotected { reason, detail }) = loss.check_move(direction) {
+        broken.mark(reason, || detail);
+    } else if let Some(detail) = left_to_operator(inputs, &directions, evaluated.view.mode) {
+        broken.mark(Reason::Vetoed, || detail);
+    }
 }
 
 /// Returns why the open incident does not lead to a failover by itself, although its mode and its guards would allow
@@ -204,27 +202,18 @@ fn may_need_primary(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -
         && lacks_only_application(GuardContext { inputs, now, scenario, incident: None })
 }
 
-fn weaken(
-    inputs: Inputs<'_>,
-    now: Now,
-    protection: &mut Protection,
-    scenario: &ScenarioSettings,
-    evaluated: &Evaluated,
-) {
+fn weaken(inputs: Inputs<'_>, now: Now, broken: &mut BrokenClaims, scenario: &ScenarioSettings, evaluated: &Evaluated) {
     let Evaluated { view, blocking } = evaluated;
     // A reprotect can take hours. The state of its standby is the reason then, which is announced.
     let is_in_the_way = |run: &&RunLedger| !run.is_reprotect() || (run.scenario == scenario.name && run.is_parked());
     if let Some(run) = inputs.ledger.active_run_of(&scenario.service).filter(is_in_the_way) {
         match run.is_parked() {
-            true => protection
-                .mark_unprotected(Reason::RunStopped, || ProtectionGap::RunStopped { run: &run.id }.to_string()),
-            false => {
-                protection.mark_unprotected(Reason::RunActive, || ProtectionGap::RunActive { run: &run.id }.to_string())
-            }
+            true => broken.mark(Reason::RunStopped, || ProtectionGap::RunStopped { run: &run.id }.to_string()),
+            false => broken.mark(Reason::RunActive, || ProtectionGap::RunActive { run: &run.id }.to_string()),
         }
     }
     if let Some(Unprotected { reason, detail }) = moved_away(inputs, scenario, view) {
-        protection.mark_unprotected(reason, || detail);
+        broken.mark(reason, || detail);
     }
     let mut primaries = scenario.replication.iter().filter_map(|pair| pair.primary.as_ref());
     // A standby that is down is the cause, and has its own reason.
@@ -232,20 +221,20 @@ fn weaken(
     if !is_standby_down
         && let Some(probe) = primaries.find(|probe| inputs.notifier.hanging_commits.contains_key(*probe))
     {
-        protection.mark_unprotected(Reason::NoStandby, || hang_cause(inputs, probe).to_string());
+        broken.mark(Reason::NoStandby, || hang_cause(inputs, probe).to_string());
     }
     let maintenance = &inputs.notifier.maintenance;
     let watched = || scenario.when.subjects().into_iter().find_map(|subject| maintenance.of_probe(&subject.probe));
     if !maintenance.windows().is_empty()
         && let Some(window) = blocking_window(inputs, scenario).or_else(watched)
     {
-        protection.mark_unprotected(Reason::Maintenance, || window.to_string());
+        broken.mark(Reason::Maintenance, || window.to_string());
     }
     for guard in blocking {
         if let Some(hold) = &guard.hold_reason
             && let Some(reason) = meaning(guard.name, hold)
         {
-            protection.mark_unprotected(reason, || match hold {
+            broken.mark(reason, || match hold {
                 Hold::StandbyUnhealthy { .. } if may_need_primary(inputs, now, scenario) => {
                     ProtectionGap::CheckMayNeedPrimary { hold }.to_string()
                 }
@@ -254,8 +243,7 @@ fn weaken(
         }
     }
     if view.truth == Truth::Unknown {
-        protection
-            .mark_unprotected(Reason::Blind, || ProtectionGap::ConditionUnknown { name: scenario.label() }.to_string());
+        broken.mark(Reason::Blind, || ProtectionGap::ConditionUnknown { name: scenario.label() }.to_string());
     }
 }
 

@@ -38,7 +38,7 @@ use crate::notify::tasks::open_tasks;
 use crate::plan::layout::Layout;
 use crate::report::incident_context::IncidentContext;
 use crate::report::matrix::EvidenceView;
-use crate::report::protection::mark_dependents;
+use crate::report::protection::{BrokenClaims, mark_dependents};
 use crate::report::scorecard::{Scorecard, scorecard};
 use crate::report::slo::service_levels;
 use crate::report::view::{ChoiceView, EventView, IncidentView, Page, RunView, ScenarioView, StatusView};
@@ -132,6 +132,12 @@ impl Engine {
 
     /// Like [`Self::status`], with protection that allows for the locations of members, anchors and receivers.
     pub fn status_in(&self, layout: &Layout, now: Now) -> StatusView {
+        self.status_with_claims(layout, now).0
+    }
+
+    /// Like [`Self::status_in`], with the broken claims behind each entry of [`StatusView::protection`].
+    #[doc(hidden)]
+    pub fn status_with_claims(&self, layout: &Layout, now: Now) -> (StatusView, Vec<BrokenClaims>) {
         let (runs, duties) = (self.active_runs(now), open_duties(self.journal.ledger()));
         let scenarios = ScenarioIndex::enumerate(&self.settings.scenarios);
         let scenarios = scenarios.filter(|(_, scenario)| !is_dormant(self.journal.ledger(), scenario));
@@ -139,7 +145,7 @@ impl Engine {
         let placements = placement_views(self.inputs(), now);
         let vantages = vantage_views(&self.monitor, now);
         let budgets = observed_budgets(self.inputs(), self.runs.budgets());
-        let mut protection = service_protection(self.inputs(), now, &evaluated, layout, &vantages, &budgets);
+        let (mut protection, broken) = service_protection(self.inputs(), now, &evaluated, layout, &vantages, &budgets);
         let scenarios: Vec<ScenarioView> = evaluated.into_iter().map(|evaluated| evaluated.view).collect();
         mark_dependents(&mut protection, &scenarios);
         let (mode, mode_by) = if self.status.has_alert_only_flag {
@@ -148,7 +154,7 @@ impl Engine {
             let ledger = self.journal.ledger();
             (daemon_mode(&self.settings, ledger), ledger.mode.as_ref().map(|(_, by)| by.clone()))
         };
-        StatusView {
+        let status = StatusView {
             protection,
             placements,
             targets: target_views(self.journal.ledger()),
@@ -183,7 +189,8 @@ impl Engine {
             requests: open_requests(self.inputs(), now),
             run: runs.first().cloned(),
             runs,
-        }
+        };
+        (status, broken)
     }
 
     /// Returns the active runs, most urgent first: by RTO deadline, then by severity.

@@ -28,8 +28,8 @@ use crate::model::{
 };
 use crate::plan::layout::{Layout, Shortfall};
 use crate::plan::left_region;
-use crate::report::protection::{Reason, Unprotected};
-use crate::report::view::{ScenarioView, VantageView};
+use crate::report::protection::{BrokenClaims, Reason, Unprotected};
+use crate::report::view::{Claim, ScenarioView, VantageView};
 use crate::wording::views::ProtectionGap;
 
 /// The lag of an idle PostgreSQL on RDS climbs for five minutes, again and again. This period holds one of its peaks.
@@ -61,21 +61,34 @@ impl<'a> RegionLoss<'a> {
         }
     }
 
-    /// Returns the reason that nobody could decide on the scenario.
-    pub(super) fn check_survivors(&mut self, scenario: &ScenarioSettings, view: &ScenarioView) -> Option<Unprotected> {
-        let (settings, region) = (self.inputs.settings, view.region.as_ref()?);
+    /// Marks what would be missing to notice the loss, to tell people of it, and to decide.
+    pub(super) fn check_survivors(
+        &mut self,
+        scenario: &ScenarioSettings,
+        view: &ScenarioView,
+        broken: &mut BrokenClaims,
+    ) {
+        let settings = self.inputs.settings;
+        let Some(region) = &view.region else { return };
         let shortfalls = self.shortfalls.entry(region.clone());
         let shortfalls = shortfalls.or_insert_with(|| self.layout.shortfalls(settings, region.as_str(), &self.silent));
         let needs_approver = view.mode != Mode::Auto && !view.acts_unanswered;
-        let shortfall = shortfalls.iter().find(|shortfall| match shortfall {
-            Shortfall::OneVote => !needs_approver,
-            Shortfall::Receivers => needs_approver,
-            Shortfall::Daemon | Shortfall::Store | Shortfall::Anchors | Shortfall::Votes => true,
-        })?;
-        let region = &left_region(settings, scenario)?;
-        let silent: Vec<&str> = self.silent.iter().map(|name| name.as_str()).collect();
-        let detail = ProtectionGap::NobodyCouldDecide { region, shortfall, silent: &silent }.to_string();
-        Some(Unprotected { reason: Reason::Blind, detail })
+        for shortfall in shortfalls.iter() {
+            let claim = match shortfall {
+                Shortfall::OneVote if needs_approver => continue,
+                Shortfall::Receivers if !needs_approver => continue,
+                Shortfall::Daemon | Shortfall::Store => Claim::CouldAct,
+                Shortfall::Anchors | Shortfall::Votes | Shortfall::OneVote => Claim::WouldNotice,
+                Shortfall::Receivers => Claim::WouldBeHeard,
+            };
+            let Some(region) = &left_region(settings, scenario) else { continue };
+            let silent: Vec<&str> = self.silent.iter().map(|name| name.as_str()).collect();
+            let gap = ProtectionGap::NobodyCouldDecide { region, shortfall, silent: &silent };
+            broken.mark_claim(claim, Reason::Blind, || gap.to_string());
+        }
+        if let Some(probe) = self.layout.blinding_probe(settings, scenario) {
+            broken.mark(Reason::Blind, || ProtectionGap::LossUnnoticed { region, probe }.to_string());
+        }
     }
 
     /// Returns the reason that no failover would start in this active direction, or that it would reach no client.

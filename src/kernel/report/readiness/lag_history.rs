@@ -15,6 +15,10 @@ const MIN_SAMPLES_ABOVE_RPO: usize = MAX_LAG_SAMPLES / 20;
 pub struct LagHistory(VecDeque<Option<Duration>>);
 
 impl LagHistory {
+    /// How the subject of its finding begins.
+    #[doc(hidden)]
+    pub const SUBJECT: &str = "lag of ";
+
     /// Records a sample; `None` means that the lag is unknown.
     pub fn sample(&mut self, lag: Option<Lag>) {
         if self.0.len() == MAX_LAG_SAMPLES {
@@ -25,7 +29,7 @@ impl LagHistory {
 
     /// Checks that the standby's current lag and its p95 over the last hour are within the RPO.
     pub fn evaluate(&self, standby: &str, rpo: HumanDuration) -> Finding {
-        let subject = format!("lag of {standby}");
+        let subject = format!("{}{standby}", Self::SUBJECT);
         let Some(Some(latest)) = self.0.back().copied() else {
             return Finding::unknown(subject, Aspect::Fresh, "the lag is unknown");
         };

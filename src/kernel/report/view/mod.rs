@@ -1,5 +1,6 @@
 //! Read-only views of the engine's state for the CLI and the API, built on demand.
 
+mod claims;
 mod cluster;
 mod decision_code;
 mod event;
@@ -15,6 +16,8 @@ mod scenario;
 mod status;
 mod stopped;
 
+#[doc(hidden)]
+pub use claims::{Claim, ClaimState, ClaimView, ServiceClaims};
 pub use cluster::{MemberView, MembershipView};
 pub use event::{
     EventMember, EventView, Impact, MemberState, RequestView, RequestedLoss, RequestedService, UnreadyPlan,

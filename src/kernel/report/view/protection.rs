@@ -5,6 +5,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::claims::Claim;
 use crate::model::ServiceName;
 
 /// The protection status of a service: whether it could be failed over now.
@@ -26,6 +27,42 @@ impl Protection {
     /// Returns the reason that the service is unprotected, if it is.
     pub fn reason(&self) -> Option<Reason> {
         self.unprotected.as_ref().map(|unprotected| unprotected.reason)
+    }
+}
+
+/// The claims of a service that the engine finds broken, each with its most important reason.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct BrokenClaims(Vec<(Claim, Unprotected)>);
+
+#[doc(hidden)]
+impl BrokenClaims {
+    /// Breaks the claim that the reason speaks against.
+    pub(crate) fn mark(&mut self, reason: Reason, detail: impl FnOnce() -> String) {
+        self.mark_claim(reason.claim(), reason, detail);
+    }
+
+    /// Breaks a claim, unless it is already broken for a reason that is at least as important.
+    pub(crate) fn mark_claim(&mut self, claim: Claim, reason: Reason, detail: impl FnOnce() -> String) {
+        if self.get(claim).is_none_or(|current| reason < current.reason) {
+            self.0.retain(|(other, _)| *other != claim);
+            self.0.push((claim, Unprotected { reason, detail: detail() }));
+        }
+    }
+
+    pub(crate) fn merge(&mut self, other: Self) {
+        for (claim, Unprotected { reason, detail }) in other.0 {
+            self.mark_claim(claim, reason, || detail);
+        }
+    }
+
+    /// Returns the most important of all reasons, and of several the first.
+    pub(crate) fn worst(&self) -> Option<&Unprotected> {
+        self.0.iter().map(|(_, why)| why).min_by_key(|why| why.reason)
+    }
+
+    pub fn get(&self, claim: Claim) -> Option<&Unprotected> {
+        self.0.iter().find(|(own, _)| *own == claim).map(|(_, why)| why)
     }
 }
 
@@ -94,6 +131,30 @@ pub enum Reason {
 }
 
 impl Reason {
+    /// Returns the claim that the reason breaks, unless its source knows better.
+    #[doc(hidden)]
+    pub fn claim(self) -> Claim {
+        match self {
+            Self::Blind => Claim::WouldNotice,
+            Self::RoleConflict | Self::NeedsReprotect | Self::NoStandby | Self::DataLoss => Claim::HasData,
+            Self::StateInDoubt
+            | Self::Paused
+            | Self::Maintenance
+            | Self::RunStopped
+            | Self::RunActive
+            | Self::Moved
+            | Self::WarmingUp
+            | Self::BackupDown
+            | Self::Vetoed
+            | Self::PlanNotReady
+            | Self::PlanUnknown
+            | Self::LimitReached
+            | Self::CoolDown
+            | Self::AlertOnly
+            | Self::NoPlan => Claim::CouldAct,
+        }
+    }
+
     /// Returns the name used in JSON and in metrics.
     pub fn name(self) -> &'static str {
         match self {

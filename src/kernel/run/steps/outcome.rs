@@ -231,7 +231,9 @@ fn on_verified(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: St
             let reason = StepFailure::NotVerified { evidence: &evidence }.to_string();
             time_out(cx, now, driver, index, Phase::Verify, reason);
         }
-        Verified::Lost { .. } if driver.steps[index].deadline.is_none_or(|deadline| now.mono < deadline) => {
+        Verified::Lost { reason } if driver.steps[index].deadline.is_none_or(|deadline| now.mono < deadline) => {
+            // The next observation only finds the goal unmet. If this was the last attempt, the stop must say why.
+            driver.steps[index].last_error = Some(reason);
             driver.observe_again(now, index);
         }
         Verified::Lost { reason } => time_out(cx, now, driver, index, Phase::Observe, reason),

@@ -24,6 +24,7 @@ pub(crate) enum ProtectionGap<'a> {
     MovedUntilFailback { region: Option<&'a RegionName>, run: &'a RunId, scenario: &'a ScenarioName },
     MovedWithoutFailback { region: Option<&'a RegionName>, run: &'a RunId },
     NobodyCouldDecide { region: &'a RegionName, shortfall: &'a dyn Worded, silent: &'a [&'a str] },
+    LossUnnoticed { region: &'a RegionName, probe: &'a ProbeName },
     ApplicationFails { region: &'a RegionName },
     Unread { probe: &'a ProbeName },
     Misconfigured { probe: &'a ProbeName, cause: &'a Cause },
@@ -78,6 +79,11 @@ impl fmt::Display for ProtectionGap<'_> {
                 let silent = (!silent.is_empty()).then(|| silent.join(", "));
                 write!(f, "if {region} is lost, {shortfall}{}", optional("; no response from ", silent, ""))
             }
+            Self::LossUnnoticed { region, probe } => write!(
+                f,
+                "the loss of {region} would open no incident: {probe} asks an API there, so it would be unknown, and \
+                 never down. Give the service a `health` check or a database login, and let `when` do without that probe"
+            ),
             Self::ApplicationFails { region } => write!(f, "its application in {region} fails its health check"),
             Self::Misconfigured { probe, cause } => write!(f, "{probe} is refused ({cause})"),
             Self::Unread { probe } => write!(f, "it is being checked: {probe} has not been read yet"),

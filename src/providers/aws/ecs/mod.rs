@@ -3,6 +3,8 @@
 #[cfg(feature = "ecs")]
 mod deployment;
 #[cfg(feature = "ecs")]
+pub(crate) mod description;
+#[cfg(feature = "ecs")]
 mod limits;
 #[cfg(feature = "ecs")]
 mod listing;

@@ -115,6 +115,7 @@ impl RequiredPermissions for EcsUpdateService {
         .conditional("with `healthy_targets`"),
         Requirement::aws_everywhere(&["elasticloadbalancing:DescribeTargetHealth"])
             .optional("to wait for targets that start"),
+        Requirement::aws_everywhere(&["ecs:DescribeTaskDefinition"]).optional("to compare the releases of the regions"),
     ];
 }
 

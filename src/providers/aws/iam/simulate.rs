@@ -2,8 +2,8 @@
 //! permission that a step requires, on each resource.
 //!
 //! The simulator covers identity policies, permissions boundaries and the organization's service control policies, but
-//! knows only the context and the resource policies that it is given. So no answer is conclusive, and none blocks a
-//! move. <https://docs.aws.amazon.com/IAM/latest/APIReference/API_SimulatePrincipalPolicy.html>
+//! knows only the context and the resource policies that it is given. So a denial refuses a planned move, and never
+//! holds a failover. <https://docs.aws.amazon.com/IAM/latest/APIReference/API_SimulatePrincipalPolicy.html>
 
 use std::time::Instant;
 

@@ -10,7 +10,7 @@ use crate::aws::client::Region;
 use crate::sdk::clients::reader::{Answers, Batch, Batching};
 use crate::sdk::clients::{Clients, Failure, LimitedApi};
 use crate::sdk::config::values::arn::Arn;
-use crate::sdk::readiness::SIMULATED_FOR;
+use crate::sdk::readiness::{SIMULATED_FOR, acceptable_finding};
 use crate::{AwsPermission, aws};
 use kernel::model::{Aspect, Finding};
 
@@ -18,6 +18,8 @@ const OPERATION: &str = "iam SimulatePrincipalPolicy";
 /// The results that one page has by default.
 const RESOURCES_PER_CALL: usize = 100;
 
+/// The key that lists the records which a request changes.
+const RECORD_NAMES: &str = "route53:ChangeResourceRecordSetsNormalizedRecordNames";
 /// The keys that a request has only if the condition of its permission names them.
 const KEYS_OF_SINGLE_ACTIONS: [&str; 2] = ["aws:TagKeys", "route53:ChangeResourceRecordSets"];
 /// The prefixes of the keys that describe the caller or the network, whichever service is called.
@@ -150,7 +152,8 @@ impl Evaluation {
         self.missing_context.retain(|key| {
             let prefix = key.split(':').next().unwrap_or_default();
             if KEYS_OF_SINGLE_ACTIONS.iter().any(|start| key.starts_with(start)) {
-                return own_keys.contains(&key);
+                // A statement that limits the names lists the types and actions too, and the names were given.
+                return own_keys.contains(&key) && record_names(need).is_none();
             }
             // An identity provider's keys begin with its host name.
             prefix == service || prefix.contains('.') || PREFIXES_OF_ANY_REQUEST.contains(&prefix)
@@ -174,7 +177,18 @@ fn request_context(need: &AwsPermission, resource: &Resource<'_>, principal: &Pr
         let entry = ContextEntry::builder().context_key_name(key).context_key_values(value?);
         Some(entry.context_key_type(ContextKeyTypeEnum::String).build())
     };
-    keys.into_iter().filter_map(entry).collect()
+    keys.into_iter().filter_map(entry).chain(record_names(need)).collect()
+}
+
+/// Returns the names that a change of records would have. A policy limits them with `ForAllValues`, which holds for any
+/// simulation that leaves them out.
+/// <https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_condition-single-vs-multi-valued-context-keys.html>
+fn record_names(need: &AwsPermission) -> Option<ContextEntry> {
+    // Names that only the run knows have another operator.
+    let names = need.condition.as_ref()?["ForAllValues:StringEquals"][RECORD_NAMES].as_array()?;
+    let names = names.iter().filter_map(|name| name.as_str().map(str::to_owned)).collect();
+    let entry = ContextEntry::builder().context_key_name(RECORD_NAMES).set_context_key_values(Some(names));
+    Some(entry.context_key_type(ContextKeyTypeEnum::StringList).build())
 }
 
 /// The resource on which a permission is required.
@@ -206,17 +220,13 @@ fn to_finding(action: &str, resource: &Resource<'_>, evaluation: Option<&Evaluat
             aspect,
             format!("no policy of {principal} allows it on all of {name}, and only AWS knows which of them is meant"),
         ),
-        // The keys that an organization's policies test are not listed as missing.
-        Some(ImplicitDeny | ExplicitDeny) if evaluation.is_some_and(|own| own.is_denied_by_organization) => {
-            let reason = format!(
-                "a policy of the organization may deny it in {}, unless it depends on conditions that only the real \
-                 call has",
-                resource.region
-            );
-            Finding::unknown(action, aspect, reason)
-        }
         Some(ImplicitDeny | ExplicitDeny) if !missing.is_empty() => {
             Finding::unknown(action, aspect, format!("it depends on conditions that only the real call has: {missing}"))
+        }
+        // The keys that an organization's policies test are not listed as missing, so the owner may know better.
+        Some(ImplicitDeny | ExplicitDeny) if evaluation.is_some_and(|own| own.is_denied_by_organization) => {
+            let problem = format!("a policy of the organization denies it in {}", resource.region);
+            acceptable_finding(action.to_owned(), aspect, "organization_policy", problem)
         }
         Some(ExplicitDeny) => {
             Finding::not_ready(action, aspect, format!("a policy of {principal} denies it on {name}"))
@@ -273,10 +283,21 @@ mod tests {
     }
 
     #[test]
+    fn change_of_records_is_simulated_with_their_names() {
+        let condition = serde_json::json!({ "ForAllValues:StringEquals": { RECORD_NAMES: ["api.shop.example"] } });
+        let action = "route53:ChangeResourceRecordSets".into();
+        let need = AwsPermission { action, on: None, condition: Some(condition), dispensable: false };
+        let principal = Principal { arn: "a role".into(), account: "1".into() };
+        let context = request_context(&need, &Resource { name: "*".into(), is_exact: true, region: "a" }, &principal);
+        let names = context.iter().find(|entry| entry.context_key_name() == Some(RECORD_NAMES)).unwrap();
+        assert_eq!(names.context_key_values(), ["api.shop.example"]);
+    }
+
+    #[test]
     fn denial_is_unknown_if_the_simulator_may_lack_the_context() {
         let resource = Resource { name: "*".into(), is_exact: true, region: "eu-west-1" };
         for (is_allowed_by_organization, missing, verdict) in
-            [(true, None, "not_ready"), (false, None, "unknown"), (true, Some("aws:SourceVpc"), "unknown")]
+            [(true, None, "not_ready"), (false, None, "not_ready"), (true, Some("aws:SourceVpc"), "unknown")]
         {
             let detail = OrganizationsDecisionDetail::builder().allowed_by_organizations(is_allowed_by_organization);
             let evaluation = EvaluationResult::builder()

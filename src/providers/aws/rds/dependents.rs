@@ -18,7 +18,7 @@ pub(crate) struct ProxyTarget {
 }
 
 /// Reads all pages of a list. `fetch` takes a marker, and returns the entries and the next marker.
-async fn all_pages<T, F>(fetch: impl Fn(Option<String>) -> F) -> Result<Vec<T>, Failure>
+pub(super) async fn all_pages<T, F>(fetch: impl Fn(Option<String>) -> F) -> Result<Vec<T>, Failure>
 where
     F: Future<Output = Result<(Option<Vec<T>>, Option<String>), Failure>>,
 {

@@ -3,7 +3,7 @@
 use aws_sdk_rds::types::DbInstance;
 
 use crate::aws::rds::placement::Placement;
-use crate::sdk::readiness::acceptable_finding;
+use crate::sdk::readiness::{COMPARED, acceptable_finding};
 use kernel::model::{Aspect, Finding};
 
 /// A setting in which an instance is behind the one that it replaces.
@@ -39,7 +39,7 @@ impl Difference {
         } else {
             format!("{actual} on the replica, and {expected} on the primary: modify the replica")
         };
-        acceptable_finding(subject, aspect, &name, problem)
+        acceptable_finding(subject, aspect, &name, problem).with_measurement(COMPARED, "with the primary")
     }
 }
 
@@ -211,7 +211,7 @@ pub(super) fn differences(instance: &DbInstance, model: &DbInstance) -> Vec<Diff
         }
     }
 
-    // Groups belong to a region, so their names may differ. Their contents are not compared.
+    // Groups belong to a region, so their names may differ. `parameters` compares their contents.
     let parameter_group = |db_instance| Placement::from_instance(db_instance, None).parameter_group;
     if let (None, Some(expected)) = (parameter_group(instance), parameter_group(model)) {
         add("parameter group", Operations, "the default".into(), expected);

@@ -9,6 +9,7 @@ mod encryption;
 mod events;
 pub mod instance;
 pub(crate) mod listing;
+mod parameters;
 mod part;
 mod placement;
 pub(crate) mod probe;

@@ -1,5 +1,6 @@
 //! `kubernetes.scale`, and the autoscalers and resource quotas that constrain it.
 
+pub(crate) mod description;
 mod hpa;
 mod keda;
 mod pod_resources;

@@ -8,6 +8,7 @@ use serde_json::Value;
 use crate::mysql::actions::readiness::Check;
 use crate::mysql::client::{Session, connect_by, resume};
 use crate::mysql::rebuild;
+use crate::mysql::server::description::{describe, harm_of};
 use crate::mysql::server::events::{Events, Schedule};
 use crate::mysql::server::layout::{fetch_unmanaged_with, replica_problem, require_gtids};
 use crate::mysql::server::state::{Channel, SEMI_SYNC_SOURCE, State};
@@ -19,6 +20,7 @@ use crate::sdk::clients::Clients;
 use crate::sdk::failure::{Failure, one_line};
 use crate::sdk::prober::distance::{self, Allowance, MAX_ALLOWANCE};
 use crate::sdk::readiness::database::{Question, ask};
+use crate::sdk::readiness::description::Comparison;
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
@@ -156,6 +158,10 @@ impl TryAction for Promote {
         findings.extend(
             ask(&mut check, subject, &[Question::Promotable, Question::CommitsAlone, Question::Complete]).await,
         );
+        if let Some((source, _)) = &mut primary {
+            let (own, other) = tokio::join!(describe(source), describe(&mut session));
+            findings.extend(Comparison { subject, aspect: Aspect::Matches, harm_of }.findings(own, other));
+        }
         Ok(findings)
     }
 

@@ -2,6 +2,7 @@
 
 pub(super) mod binary_log;
 pub(super) mod contents;
+pub(super) mod description;
 pub(super) mod epoch;
 pub(super) mod events;
 pub(super) mod gtid;

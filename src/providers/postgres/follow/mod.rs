@@ -456,7 +456,7 @@ pub(super) fn start_program(
     }
     let seconds = timeout.as_secs().max(1).to_string();
     let mut arguments: Vec<std::ffi::OsString> = ["start", "-w", "-t", &seconds, "-D"].map(Into::into).into();
-    let log = data_directory.join("failoverd-start.log");
+    let log = data_directory.join(START_LOG);
     arguments.extend([config_directory.unwrap_or(data_directory).into(), "-l".into(), log.into()]);
     Program { path: pg_ctl, arguments, environment: Vec::new(), owner: Some(owner.ids()) }
 }
@@ -469,6 +469,9 @@ async fn blocking_standby_names(session: &Session, deadline: Instant) -> Result<
     let (names, followers) = (row.next().unwrap_or_default(), row.next().unwrap_or_default());
     Ok(super::standby::commit_hang_reason(&names, &followers).map(|_| names))
 }
+
+/// The file in the data directory to which a server logs that we have started with `pg_ctl`.
+pub(super) const START_LOG: &str = "failoverd-start.log";
 
 /// Selects the inactive slots that retain WAL.
 const INACTIVE_SLOTS_QUERY: &str = "SELECT coalesce(string_agg(slot_name, ', '), '') FROM pg_replication_slots \

@@ -2,11 +2,11 @@
 
 use std::time::Instant;
 
-use super::description::{COLLATION, LIMITS, LOGIN, REFUSED, TIME_ZONE, describe, missing_extensions};
+use super::description::{describe_pair, harm_of};
 use crate::postgres::client::Session;
 use crate::sdk::clients::Failure;
 use crate::sdk::failure::one_line;
-use crate::sdk::readiness::description::{Difference, Property, compare, list};
+use crate::sdk::readiness::description::Comparison;
 use crate::sdk::readiness::{ARCHIVING, OTHER_STANDBYS, acceptable_finding};
 use kernel::model::{Aspect, Finding};
 
@@ -36,7 +36,9 @@ impl ServerPair<'_> {
         }
         let problems = [(ARCHIVING, self.archiving().await?), (OTHER_STANDBYS, self.other_standbys().await?)];
         let warnings = problems.into_iter().filter_map(|(name, problem)| Some(warning(subject, name, &problem?)));
-        Ok(warnings.chain(self.differences(subject).await?).collect())
+        let (own, other) = describe_pair(self.primary, self.standby, self.deadline).await;
+        // Only findings about permissions count whatever the roles are.
+        Ok(warnings.chain(Comparison { subject, aspect: Aspect::Permitted, harm_of }.findings(own, other)).collect())
     }
 
     async fn archiving(&self) -> Result<Option<String>, Failure> {
@@ -67,67 +69,6 @@ impl ServerPair<'_> {
         let names = others.join(", ");
         Ok((!others.is_empty())
             .then(|| format!("other standbys stream from it, and a move leaves them behind: {names}")))
-    }
-
-    /// Returns a finding for each kind of difference after which clients or the next standby would fail, and one that
-    /// only shows the others.
-    async fn differences(&self, subject: &str) -> Result<Vec<Finding>, Failure> {
-        let (own, other) =
-            tokio::try_join!(describe(self.primary, self.deadline), describe(self.standby, self.deadline))?;
-        let differences = compare(&own, &other);
-        let of_kind = |kind| list(differences.iter().filter(|difference| Harm::of(difference) == kind));
-        let harms = [Harm::Limits, Harm::Logins, Harm::Collation, Harm::TimeZone];
-        let mut findings = Vec::new();
-        for harm in harms {
-            let (name, effect) = harm.name_and_effect();
-            findings.extend(of_kind(Some(harm)).map(|listed| warning(subject, name, &format!("{effect}: {listed}"))));
-        }
-        let missing = missing_extensions(self.primary, self.standby, self.deadline).await.unwrap_or_default();
-        if !missing.is_empty() {
-            let names = Vec::from_iter(missing).join(", ");
-            findings.push(warning(
-                subject,
-                "extensions",
-                &format!("install these extensions on its standby's machine: {names}"),
-            ));
-        }
-        if let Some(listed) = of_kind(None) {
-            let finding = Finding::ready(format!("{subject} (differences)"), Aspect::Permitted);
-            findings.push(finding.with_measurement("beside its standby", one_line(&listed)));
-        }
-        Ok(findings)
-    }
-}
-
-/// A kind of difference that does harm after a move.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Harm {
-    Limits,
-    Logins,
-    Collation,
-    TimeZone,
-}
-
-impl Harm {
-    fn of(Difference { primary, standby }: &Difference<'_>) -> Option<Self> {
-        let number = |property: &Property| property.value.parse::<u64>().ok();
-        match primary.name.as_str() {
-            name if LIMITS.contains(&name) && number(primary) < number(standby) => Some(Self::Limits),
-            name if name.starts_with(LOGIN) && standby.value == REFUSED => Some(Self::Logins),
-            name if name.starts_with(COLLATION) => Some(Self::Collation),
-            TIME_ZONE => Some(Self::TimeZone),
-            _ => None,
-        }
-    }
-
-    /// Returns the name under which it is accepted, and what a move would cause.
-    fn name_and_effect(self) -> (&'static str, &'static str) {
-        match self {
-            Self::Limits => ("limits", "after a move it could not follow its standby, whose limits are higher"),
-            Self::Logins => ("logins", "the pg_hba.conf of its standby lacks a rule"),
-            Self::Collation => ("collation", "its standby may sort text in another order than the indexes have"),
-            Self::TimeZone => ("time_zone", "its standby would read and show times differently"),
-        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use crate::postgres::client::Session;
 use crate::sdk::clients::Failure;
-use crate::sdk::readiness::description::Property;
+use crate::sdk::readiness::description::{Description, Difference, Harm, Property};
 
 /// A standby does not start, or stops replaying, if one of these is lower than on its primary.
 /// <https://www.postgresql.org/docs/current/hot-standby.html#HOT-STANDBY-ADMIN>
@@ -18,11 +18,12 @@ pub(crate) const LIMITS: [&str; 5] = [
 ];
 
 /// How the names of the properties begin that are no settings.
-pub(super) const LOGIN: &str = "login ";
-pub(super) const COLLATION: &str = "the version of collation ";
-pub(super) const TIME_ZONE: &str = "the time zone";
+const LOGIN: &str = "login ";
+const COLLATION: &str = "the version of collation ";
+const TIME_ZONE: &str = "the time zone";
+const EXTENSION: &str = "extension ";
 /// The value of a login that no rule admits.
-pub(super) const REFUSED: &str = "refused";
+const REFUSED: &str = "refused";
 
 /// All settings but those that differ by nature: addresses, paths, the role, and those that we set. Any text that
 /// is not known to be harmless may hold a secret.
@@ -51,17 +52,48 @@ const AVAILABLE_EXTENSIONS: &str = "SELECT name::text FROM pg_available_extensio
 /// The databases that are searched for an extension, the newest first.
 const DATABASES: &str = "SELECT datname::text FROM pg_database WHERE datallowconn ORDER BY oid DESC LIMIT 50";
 
-/// Leaves out what the login may not read, and what this version does not have.
-pub(super) async fn describe(session: &Session, deadline: Instant) -> Result<Vec<Property>, Failure> {
-    let mut properties: Vec<Property> = session.query_all(SETTINGS, deadline).await?;
-    for sql in [OFFSETS, LOGINS, COLLATIONS] {
-        properties.extend(session.query_all::<Property>(sql, deadline).await.unwrap_or_default());
+/// Describes a primary and its standby.
+pub(super) async fn describe_pair(
+    primary: &Session,
+    standby: &Session,
+    deadline: Instant,
+) -> (Result<Description, Failure>, Result<Description, Failure>) {
+    let (mut own, mut other) = tokio::join!(describe(primary, deadline), describe(standby, deadline));
+    let missing = missing_extensions(primary, standby, deadline).await;
+    for (side, value) in [(&mut own, "in use"), (&mut other, "not installed")] {
+        let Ok(side) = side else { continue };
+        let property = |name| Property::new(format!("{EXTENSION}{name}"), value);
+        side.add("the extensions", missing.clone().map(|names| names.into_iter().map(property).collect()));
     }
-    Ok(properties)
+    (own, other)
+}
+
+async fn describe(session: &Session, deadline: Instant) -> Result<Description, Failure> {
+    let mut description = Description::from(session.query_all::<Property>(SETTINGS, deadline).await?);
+    description.add(TIME_ZONE, session.query_all(OFFSETS, deadline).await);
+    description.add("pg_hba.conf, which takes a superuser,", session.query_all(LOGINS, deadline).await);
+    let collations = session.query_all(COLLATIONS, deadline).await;
+    description.add("the versions of the collations, which PostgreSQL has from version 15,", collations);
+    Ok(description)
+}
+
+/// Returns what a difference would do to the clients.
+pub(super) fn harm_of(difference: &Difference<'_>) -> Option<Harm> {
+    match difference.name {
+        name if name.starts_with(LOGIN) && difference.standby == REFUSED => {
+            Some(Harm { effect: "the pg_hba.conf of the standby lacks a rule", ..Harm::LOGINS })
+        }
+        name if name.starts_with(COLLATION) => Some(Harm::COLLATION),
+        TIME_ZONE => Some(Harm::TIME_ZONE),
+        name if name.starts_with(EXTENSION) => {
+            Some(Harm { effect: "install an extension on the standby's machine", ..Harm::EXTENSIONS })
+        }
+        _ => None,
+    }
 }
 
 /// Returns the extensions that a database uses, and that are not installed on the standby's machine.
-pub(super) async fn missing_extensions(
+async fn missing_extensions(
     primary: &Session,
     standby: &Session,
     deadline: Instant,

@@ -21,7 +21,7 @@ use crate::redis::actions::follow::master_address;
 use crate::redis::client::{connect, execute, query};
 use crate::redis::readiness::Check;
 use crate::redis::replication::{Role, fetch_role, info_field};
-use crate::redis::{epoch, permissions, write_block};
+use crate::redis::{description, epoch, permissions, write_block};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, run_blocking};
 use crate::sdk::action::stranded::StrandedWrites;
 use crate::sdk::clients::{Clients, Failure, FailureKind};
@@ -390,6 +390,7 @@ impl TryAction for Rejoin {
         check.successor = Some(&self.params.master);
         findings.extend(ask(&mut check, &context.subject, &[Question::ServesOldPrimary]).await);
         findings.extend(self.check_room(&context.subject, deadline).await);
+        findings.extend(description::compare(&context.subject, &self.params.url, &self.params.master, deadline).await);
         Ok(findings)
     }
 

@@ -25,6 +25,19 @@ pub const ACCEPT_AS: &str = "accept as";
 #[doc(hidden)]
 pub const SIMULATED_FOR: &str = "principal";
 
+/// The measurement of each finding that a comparison of a standby with its primary has made.
+#[doc(hidden)]
+pub const COMPARED: &str = "compared";
+/// The measurement that says what a comparison could not read.
+#[doc(hidden)]
+pub const NOT_COMPARED: &str = "not compared with the primary";
+/// The fact of a difference after which clients would fail. A rolling change may cause one for a while.
+#[doc(hidden)]
+pub const AFFECTS: &str = "affects";
+/// The measurement of a difference that was found while a side reported a rollout.
+#[doc(hidden)]
+pub const IN_ROLLOUT: &str = "rollout";
+
 /// The fact of a finding that counts only for a service with regions. A plan of the user's own may see to it in other
 /// steps.
 #[doc(hidden)]

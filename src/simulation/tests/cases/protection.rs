@@ -71,3 +71,20 @@ fn standby_is_kept_when_a_restored_primary_has_overtaken_it_unseen() {
     case.expect_no_run(300);
     assert!(case.reason().is_some(), "{}", case.trace());
 }
+
+#[test]
+fn service_that_would_not_notice_the_loss_of_its_region_is_unprotected() {
+    use kernel::model::Condition;
+
+    let mut case = Case::new(Setup { database: "rds", ..Setup::default() });
+    let layout = &case.history.player.model.layout;
+    let reason = |case: &Case| case.engine().status_in(layout, case.history.player.now()).protection[SHOP].reason();
+    assert_eq!(reason(&case), None);
+    case.reload(|settings| {
+        for scenario in &mut settings.scenarios {
+            let Condition::Any(parts) = &scenario.when else { continue };
+            scenario.when = Condition::All(parts.clone());
+        }
+    });
+    assert_eq!(reason(&case), Some(Reason::Blind));
+}

@@ -12,6 +12,7 @@ use crate::sdk::action::last_known;
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::config::values::arn::region_from_arn;
+use crate::sdk::readiness::{COMPARED, NOT_COMPARED};
 use crate::sdk::traits::{ActionContext, ActionResult};
 use kernel::model::{Aspect, Finding};
 
@@ -123,12 +124,14 @@ impl Secondary<'_> {
     pub(super) async fn compare(&self, context: &ActionContext) -> Vec<Finding> {
         let deadline = call_deadline(context, TIMEOUT.min(context.remaining() / 2));
         let fetch = |arn| Writer::fetch(self.clients, arn, deadline);
+        let summary = Finding::ready(format!("settings of {}", name_of(self.arn)), Aspect::Matches);
         match futures::try_join!(fetch(self.arn), fetch(self.primary)) {
-            Ok((secondary, primary)) => secondary.compare(&primary),
-            Err(failure) => {
-                let finding = Finding::ready(format!("settings of {}", name_of(self.arn)), Aspect::Matches);
-                vec![finding.with_measurement("not compared with the primary", &failure.reason)]
+            Ok((secondary, primary)) => {
+                let mut findings = secondary.compare(&primary);
+                findings.push(summary.with_measurement(COMPARED, "its class and features"));
+                findings
             }
+            Err(failure) => vec![summary.with_measurement(NOT_COMPARED, &failure.reason)],
         }
     }
 

@@ -7,13 +7,15 @@ use aws_sdk_rds::types::DbInstance;
 use crate::aws::rds::api::fetch_instance;
 use crate::aws::rds::dependents::{ProxyTarget, fetch_proxy_targets, proxies_of};
 use crate::aws::rds::differences::{differences, iam_login_id};
+use crate::aws::rds::parameters::{describe, harm_of};
 use crate::aws::rds::settings::rejoin::{RETIRED, derived_name};
 use crate::aws::rds::tags::backup_retention;
 use crate::sdk::action::last_known;
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::config::values::arn::region_from_arn;
-use crate::sdk::readiness::acceptable_finding;
+use crate::sdk::readiness::description::Comparison;
+use crate::sdk::readiness::{NOT_COMPARED, acceptable_finding};
 use crate::sdk::traits::ActionContext;
 use kernel::model::{Aspect, Finding};
 
@@ -89,6 +91,12 @@ impl<'a> Primary<'a> {
             let finding = Finding::ready(self.subject("logins by IAM"), Aspect::Matches);
             findings.push(finding.with_measurement("need `rds-db:connect` on the resource ID", id));
         }
+        let (own, other) = tokio::join!(
+            describe(self.clients, self.region, &primary, deadline),
+            describe(self.clients, self.replica_region, self.replica, deadline)
+        );
+        let subject = &self.subject("parameters");
+        findings.extend(Comparison { subject, aspect: Aspect::Matches, harm_of }.findings(own, other));
         match self.compare_proxies(deadline).await {
             Ok(finding) => findings.extend(finding),
             Err(failure) => findings.push(self.not_compared("proxies", &failure)),
@@ -127,7 +135,6 @@ impl<'a> Primary<'a> {
     }
 
     fn not_compared(&self, what: &str, failure: &Failure) -> Finding {
-        Finding::ready(self.subject(what), Aspect::Matches)
-            .with_measurement("not compared with the primary", &failure.reason)
+        Finding::ready(self.subject(what), Aspect::Matches).with_measurement(NOT_COMPARED, &failure.reason)
     }
 }

@@ -12,7 +12,7 @@ use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::validate_aws_region;
 use crate::sdk::config::values::arn::Arn;
-use kernel::model::{EffectKind, HumanDuration, Touch};
+use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
 
 /// The start of a `replica_of` that also accepts a fenced primary.
 pub(crate) const FENCED_OR: &str = "fenced or ";
@@ -74,6 +74,11 @@ impl RdsPromoteReadReplica {
             None => instance_arn(&self.region, primary).in_any_region(),
         }]
     }
+
+    /// Only the instances know the names of their groups.
+    fn parameter_group_arns(&self) -> Vec<Arn> {
+        vec![Arn::new("rds", &self.region, "pg:", UNRESOLVED).in_any_region()]
+    }
 }
 
 impl RequiredPermissions for RdsPromoteReadReplica {
@@ -83,6 +88,8 @@ impl RequiredPermissions for RdsPromoteReadReplica {
             .optional("for the epoch's tag"),
         Requirement::aws(&["rds:DescribeDBInstances"], Self::primary_arns).optional("for the settings of the primary"),
         Requirement::aws_everywhere(PROXY_READS).optional("to compare the proxies"),
+        Requirement::aws(&["rds:DescribeDBParameters"], Self::parameter_group_arns)
+            .optional("to compare the parameter groups"),
     ];
 }
 

@@ -3,6 +3,7 @@
 mod archive;
 mod checks;
 mod clean_restart;
+mod first_standby;
 mod isolation;
 mod lineage;
 mod monitor;

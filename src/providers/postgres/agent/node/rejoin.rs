@@ -13,7 +13,7 @@ use super::source::Source;
 use super::state::StateFile;
 use super::stranded::{self, Surplus};
 use super::wal::{self, ControlData};
-use super::{archive, checks, progress, slots};
+use super::{archive, checks, first_standby, progress, slots};
 use crate::postgres::agent::protocol::{FenceState, JobState, NOTE_SEPARATOR, ServerState};
 use crate::postgres::client::connect;
 use crate::postgres::client::programs::Target;
@@ -148,6 +148,10 @@ impl Rejoin<'_> {
         let has_data = match self.server.data_dir.state() {
             Ok(DirState::Present { .. }) => {
                 is_new = self.check_identity(&source).await? == Identity::NewCluster;
+                if is_new {
+                    let notes = first_standby::inherit(self.server, self.url).await;
+                    lock(&self.notes).extend(notes);
+                }
                 if is_standby && self.resumes_by_itself(&source).await? {
                     return Ok("it has resumed by itself".to_owned());
                 }

@@ -7,7 +7,7 @@
 
 use std::ffi::OsString;
 use std::fs;
-use std::io::{self, Write};
+use std::io::{self, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -24,7 +24,7 @@ use crate::postgres::client::programs::{ProcessOutput, Program, Target};
 use crate::postgres::client::{Session, connect};
 use crate::postgres::follow::data_dir::{DataDir, ServerProcess, io_failure};
 use crate::postgres::follow::disks::remove_tree;
-use crate::postgres::follow::start_program;
+use crate::postgres::follow::{START_LOG, start_program};
 use crate::postgres::replication::held::GUARD_TEXT;
 use crate::postgres::settings::PostgresFence;
 use crate::sdk::clients::Failure;
@@ -32,6 +32,8 @@ use crate::sdk::host::private_file;
 use crate::sdk::traits::{ActionContext, ActionError, Authority, Denied, TryAction};
 use kernel::model::{Applied, Epoch, Verified};
 
+/// The part of the log in which the reason for a failed start is looked for.
+const MAX_LOG_BYTES: u64 = 1 << 20;
 pub(super) const AUTO_CONF: &str = "postgresql.auto.conf";
 /// Keeps a checkpoint from recycling the WAL that a rejoin counts and rewinds. The odd value identifies the line.
 const KEEP_WAL: &str = "wal_keep_size = '1048575MB'\n";
@@ -374,8 +376,18 @@ impl Server {
 
     /// Returns the value of a setting in the configuration files, whether or not the server runs.
     pub(super) async fn setting(&self, name: &str) -> Option<String> {
+        self.read_configuration(vec!["-C".into(), name.into()]).await
+    }
+
+    /// True if this installation knows the setting and takes the value. A locale may be missing, for example.
+    pub(super) async fn accepts_setting(&self, name: &str, value: &str) -> bool {
+        let arguments = vec!["-C".into(), "port".into(), "-c".into(), format!("{name}={value}").into()];
+        self.read_configuration(arguments).await.is_some()
+    }
+
+    async fn read_configuration(&self, mut arguments: Vec<OsString>) -> Option<String> {
         let directory = self.settings.config_directory.as_deref().unwrap_or(self.data_dir.path());
-        let arguments = vec!["-C".into(), name.into(), "-D".into(), directory.into()];
+        arguments.extend(["-D".into(), directory.into()]);
         let process = self.run(self.settings.bin_directory.join("postgres"), arguments, START_TIMEOUT).await.ok()?;
         process.well.then(|| process.output.trim().to_owned())
     }
@@ -413,13 +425,34 @@ impl Server {
         let config_directory = settings.config_directory.as_deref();
         let program =
             start_program(command, pg_ctl, self.data_dir.path(), config_directory, self.owner()?, START_TIMEOUT);
+        let log_length = fs::metadata(self.file(START_LOG)).map_or(0, |log| log.len());
         // It runs to its end, also if the server is ready earlier.
         let output = tokio::spawn(program.output(Instant::now() + START_TIMEOUT * 2, None));
         let process = tokio::select! {
             process = output => process.map_err(|error| Failure::unknown(error.to_string()))??,
             () = self.wait_until_ready(), if command.is_empty() => return Ok(()),
         };
-        if process.well { Ok(()) } else { Err(Failure::unknown(process.describe())) }
+        if process.well {
+            return Ok(());
+        }
+        Err(Failure::unknown(match self.logged_failure(log_length) {
+            Some(line) => format!("the server's log says: {line}"),
+            None => process.describe(),
+        }))
+    }
+
+    /// Returns why the server has not started, from what it has logged beyond `start`. `pg_ctl` only points to the log.
+    fn logged_failure(&self, start: u64) -> Option<String> {
+        let (mut log, mut bytes) = (fs::File::open(self.file(START_LOG)).ok()?, Vec::new());
+        log.seek(io::SeekFrom::Start(start)).ok()?;
+        log.take(MAX_LOG_BYTES).read_to_end(&mut bytes).ok()?;
+        let text = String::from_utf8_lossy(&bytes);
+        let is_client = |line: &str| line.contains("the database system is");
+        let mut lines =
+            text.lines().skip_while(|line| !(line.contains("FATAL:") || line.contains("PANIC:")) || is_client(line));
+        let failure = lines.next()?;
+        let detail = lines.next().and_then(|line| Some(&line[line.find("DETAIL:")?..])).unwrap_or_default();
+        Some(format!("{} {detail}", &failure[failure.find("FATAL:").unwrap_or(0)..]))
     }
 
     /// Waits until the server accepts connections, which it notes in the eighth line of its PID file.

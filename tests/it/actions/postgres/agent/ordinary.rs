@@ -196,3 +196,35 @@ async fn removed_agent_takes_its_guard_only_from_a_primary_that_takes_writes() -
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn first_standby_gets_the_settings_and_logins_that_its_owner_has_not_set() -> Result<()> {
+    let fixture = Fixture::start().await?;
+    let (primary, own) = (&fixture.west, [("work_mem".to_owned(), "7MB".to_owned())]);
+    fixture.strand(0).await?;
+    for setting in
+        ["work_mem = '9MB'", "random_page_cost = 1.5", "archive_command = 'true'", "search_path = shop, public"]
+    {
+        primary.sql(&format!("ALTER SYSTEM SET {setting}")).await?;
+    }
+    let rules = primary.value("SHOW hba_file").await?;
+    let added = "\nhost all invoicer 10.0.0.0/8 scram-sha-256\nhost all monitor 10.0.0.0/8 trust\n";
+    fs::write(&rules, fs::read_to_string(&rules)? + added)?;
+
+    let mut empty = machine(Postgres::primary(PgOptions { settings: own.into(), ..PgOptions::default() }).await?)?;
+    empty.configure("north", &fixture.certificates, &[("west", primary.url())], "")?;
+    empty.start_agent().await?;
+    let fence = json!({ "url": empty.server.url(), "agent": agent(&empty, "north") });
+    fixture.action_as("dr", "postgres.fence", fence).run().await?;
+    let rejoin = fixture.action_as("dr", "postgres.rejoin", fixture.rejoin_params(&empty, "north", false));
+    let (evidence, outputs) = complete(&rejoin, &empty).await?;
+
+    for (name, value) in [("work_mem", "7MB"), ("random_page_cost", "1.5"), ("search_path", "shop, public")] {
+        assert_eq!(empty.server.value(&format!("SHOW {name}")).await?, value, "{evidence}");
+    }
+    let admitted = "SELECT string_agg(user_name[1], ' ') FROM pg_hba_file_rules WHERE address = '10.0.0.0'";
+    assert_eq!(empty.server.value(admitted).await?, "invoicer");
+    let told = format!("{evidence} {outputs:?}");
+    ensure!(told.contains("needs them: archive_command") && told.contains("host all monitor"), "{told}");
+    Ok(())
+}

@@ -1,0 +1,104 @@
+//! The five claims that make up a service's protection, each with its evidence.
+
+use std::fmt;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::model::{ServiceName, WallTime};
+
+/// A claim about the loss of a service's active region, with everything in it.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Claim {
+    /// The probes and vantages that survive would meet the condition, with a quorum.
+    WouldNotice,
+    /// A receiver that reaches people survives.
+    WouldBeHeard,
+    /// A daemon survives and may send each request of the plan, and no guard objects.
+    CouldAct,
+    /// The standby has the primary's data within the RPO, and would take writes.
+    HasData,
+    /// Both sides were described and compared.
+    IsAlike,
+}
+
+#[doc(hidden)]
+impl Claim {
+    pub const ALL: [Self; 5] = [Self::WouldNotice, Self::WouldBeHeard, Self::CouldAct, Self::HasData, Self::IsAlike];
+}
+
+impl fmt::Display for Claim {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::WouldNotice => "It would notice",
+            Self::WouldBeHeard => "Somebody would hear",
+            Self::CouldAct => "It could act",
+            Self::HasData => "The data is there",
+            Self::IsAlike => "The standby is like the primary",
+        })
+    }
+}
+
+/// What the evidence says about a claim, the worst last.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ClaimState {
+    /// There is evidence for it.
+    Proved,
+    /// The daemon may not read what would prove it, or cannot judge that. The service is still protected.
+    NotProved,
+    /// The failover would fail, or clients would fail after it. The service is unprotected.
+    Broken,
+}
+
+impl fmt::Display for ClaimState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Proved => "proved",
+            Self::NotProved => "not proved",
+            Self::Broken => "broken",
+        })
+    }
+}
+
+/// One claim of one service.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ClaimView {
+    pub claim: Claim,
+    pub state: ClaimState,
+    /// The evidence, or the problem and its remedy.
+    pub evidence: String,
+    /// The time at which the evidence was collected.
+    pub at: WallTime,
+}
+
+/// The claims of a service. One is broken exactly if the service is unprotected.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ServiceClaims {
+    pub service: ServiceName,
+    pub claims: Vec<ClaimView>,
+}
+
+#[doc(hidden)]
+impl ServiceClaims {
+    /// Returns the claims of a service, from a list that is sorted by service.
+    pub fn find<'a>(all: &'a [Self], service: &str) -> Option<&'a Self> {
+        all.binary_search_by(|own| own.service.as_str().cmp(service)).ok().map(|index| &all[index])
+    }
+
+    /// Returns the claims that are not proved. There are none for an unprotected service, which has worse news.
+    pub fn unproved(&self) -> impl Iterator<Item = &ClaimView> {
+        let is_protected = self.claims.iter().all(|own| own.state != ClaimState::Broken);
+        self.claims.iter().filter(move |own| is_protected && own.state == ClaimState::NotProved)
+    }
+
+    /// Returns the sentence for a service that is protected, with a claim that is not proved.
+    pub fn describe_unproved(&self) -> Option<String> {
+        Some(format!("{} is protected, not proved: {}", self.service, self.unproved().next()?.evidence))
+    }
+}

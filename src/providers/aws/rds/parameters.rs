@@ -1,0 +1,54 @@
+//! Describes the values that an instance's parameter group sets.
+
+use std::time::Instant;
+
+use aws_sdk_rds::Client;
+use aws_sdk_rds::types::{DbInstance, Parameter};
+
+use super::dependents::all_pages;
+use super::placement::Placement;
+use crate::aws;
+use crate::sdk::clients::{Clients, Failure, LimitedApi};
+use crate::sdk::readiness::description::{Description, Difference, Harm, Property};
+
+/// The parameters of PostgreSQL and MySQL that set the time zone.
+const TIME_ZONE: [&str; 2] = ["timezone", "time_zone"];
+const DEFAULT: &str = "the default";
+
+/// Lists the values that the owner has set. A default group has none, and is not read.
+/// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_DescribeDBParameters.html>
+pub(super) async fn describe(
+    clients: &Clients,
+    region: &str,
+    instance: &DbInstance,
+    deadline: Instant,
+) -> Result<Description, Failure> {
+    let version = instance.engine_version().map(|version| Property::new("the engine version", version));
+    let mut description = Description::from(Vec::from_iter(version));
+    let Some(group) = &Placement::from_instance(instance, None).parameter_group else { return Ok(description) };
+    let (client, api) = (&clients.aws(region, deadline).await?.api(Client::new), &LimitedApi::aws("rds", region));
+    let parameters = all_pages(|marker| async move {
+        let key = format!("{group} {marker:?}");
+        let request = client.describe_db_parameters().db_parameter_group_name(group).source("user").set_marker(marker);
+        let page =
+            aws::read_shared(clients, api.clone(), "rds DescribeDBParameters", &key, deadline, || request.send())
+                .await?;
+        Ok((page.parameters, page.marker))
+    });
+    let properties = parameters.await.map(|parameters| parameters.iter().filter_map(property).collect());
+    description.add("the parameter group", properties);
+    Ok(description)
+}
+
+fn property(parameter: &Parameter) -> Option<Property> {
+    let (name, value) = (parameter.parameter_name()?, parameter.parameter_value()?);
+    if TIME_ZONE.contains(&name) {
+        return Some(Property::new(name, value).if_unlisted("UTC"));
+    }
+    Some(Property::setting(name, value).if_unlisted(DEFAULT))
+}
+
+/// Returns what a difference would do to the clients.
+pub(super) fn harm_of(difference: &Difference<'_>) -> Option<Harm> {
+    TIME_ZONE.contains(&difference.name).then_some(Harm::TIME_ZONE)
+}

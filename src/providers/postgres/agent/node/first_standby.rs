@@ -1,0 +1,228 @@
+//! Gives an empty server the settings and login rules of its primary, before it becomes a standby for the first time.
+//!
+//! The WAL carries neither, so the standby would otherwise take over with factory settings. Only what its owner has not
+//! set is written. It is written before the copy, which keeps a machine's own files, so a job that is repeated finds it.
+
+use std::fs;
+use std::io::Write;
+use std::path::Path;
+use std::time::Instant;
+
+use serde::Deserialize;
+
+use super::server::{AUTO_CONF, Server};
+use crate::postgres::client::{Session, connect};
+use crate::sdk::action::phases::READ_TIMEOUT;
+use crate::sdk::clients::Failure;
+use crate::sdk::config::SecretText;
+
+/// The last entry of each setting in the configuration files.
+const FILE_SETTINGS: &str = "SELECT DISTINCT ON (lower(name)) lower(name) AS name, setting AS value, \
+    sourcefile = current_setting('config_file') AS is_in_main_file FROM pg_file_settings \
+    WHERE name IS NOT NULL ORDER BY lower(name), seqno DESC";
+/// The rules for other machines, in order.
+/// <https://www.postgresql.org/docs/current/view-pg-hba-file-rules.html>
+const RULES: &str = "SELECT concat_ws(' ', type, array_to_string(database, ','), array_to_string(user_name, ','), \
+    address, netmask) AS matches, auth_method AS method, \
+    options IS NULL AND array_to_string(database || user_name, '') ~ '^[[:alnum:]_+.-]+$' AS is_plain \
+    FROM pg_hba_file_rules WHERE type <> 'local' AND address !~ '^(127[.]|::1$|localhost$|samehost$)'";
+
+/// What `initdb` writes, where it is the same on each machine.
+const FACTORY_VALUES: [(&str, &str); 4] =
+    [("max_connections", "100"), ("shared_buffers", "128MB"), ("max_wal_size", "1GB"), ("min_wal_size", "80MB")];
+/// How the names begin of what `initdb` writes from the machine's environment.
+const FROM_ENVIRONMENT: [&str; 5] = ["timezone", "log_timezone", "datestyle", "lc_", "default_text_search_config"];
+/// Parts of the names of the settings that belong to a machine, or that the agent manages.
+const OF_MACHINE: [&str; 15] = [
+    "_file",
+    "_directory",
+    "_path",
+    "listen_addresses",
+    "unix_socket",
+    "ssl",
+    "krb_",
+    "huge_page",
+    "shared_memory",
+    "io_method",
+    "cluster_name",
+    "failoverd.",
+    "read_only",
+    "wal_keep_size",
+    "hot_standby",
+];
+/// Parts of the names of the settings that could do harm on a second server: commands, archives, replication and
+/// schedulers.
+const FOR_OWNER: [&str; 8] =
+    ["_command", "archive_", "recovery_", "primary_", "standby_names", "standby_slots", "cron.", "_bgw."];
+/// The libraries that run jobs by themselves.
+const SCHEDULERS: [&str; 2] = ["pg_cron", "pg_partman_bgw"];
+
+#[derive(Debug, Deserialize)]
+struct FileSetting {
+    name: String,
+    value: String,
+    is_in_main_file: bool,
+}
+
+impl FileSetting {
+    fn is_from_initdb(&self) -> bool {
+        self.is_in_main_file
+            && (FACTORY_VALUES.contains(&(self.name.as_str(), self.value.as_str()))
+                || FROM_ENVIRONMENT.iter().any(|start| self.name.starts_with(start)))
+    }
+
+    fn is_of_machine(&self) -> bool {
+        let name = self.name.as_str();
+        name == "port" || (name != "search_path" && OF_MACHINE.iter().any(|part| name.contains(part)))
+    }
+
+    fn sizes_memory(&self) -> bool {
+        ["_buffers", "_mem", "_cache_size"].iter().any(|end| self.name.ends_with(end))
+    }
+
+    /// True unless it loads a scheduler, or a library that is not in `directory`.
+    fn can_load(&self, directory: &Path) -> bool {
+        let is_usable = |library: &str| {
+            let name = library.trim_start_matches("$libdir/").trim_end_matches(".so");
+            !SCHEDULERS.contains(&name) && directory.join(format!("{name}.so")).exists()
+        };
+        let libraries = self.value.split(',').map(|library| library.trim().trim_matches('"'));
+        !self.name.ends_with("_libraries") || libraries.filter(|library| !library.is_empty()).all(is_usable)
+    }
+}
+
+/// A line of `pg_hba.conf`.
+#[derive(Debug, Deserialize)]
+struct Rule {
+    /// The type of connection, the databases, the users and the address.
+    matches: String,
+    method: String,
+    /// False if it has options, which may hold a secret or name a local file, or names that need quotes.
+    is_plain: bool,
+}
+
+/// Copies what it can, and returns what the owner should know. A standby without these settings is better than none.
+pub(super) async fn inherit(server: &Server, primary: &SecretText) -> Vec<String> {
+    let deadline = Instant::now() + READ_TIMEOUT;
+    let sessions = tokio::try_join!(connect(primary, None, deadline), connect(&server.settings.url, None, deadline));
+    let (primary, own) = match sessions {
+        Ok(sessions) => sessions,
+        Err(failure) => return vec![format!("The primary's settings were not copied: {failure}")],
+    };
+    let rules = copy_rules(&primary, &own).await;
+    let settings = copy_settings(server, &primary, &own).await;
+    let settings =
+        settings.unwrap_or_else(|failure| vec![format!("The primary's settings were not copied: {failure}")]);
+    let rules = rules.unwrap_or_else(|failure| vec![format!("The primary's login rules were not copied: {failure}")]);
+    [settings, rules].concat()
+}
+
+async fn copy_settings(server: &Server, primary: &Session, own: &Session) -> Result<Vec<String>, Failure> {
+    let deadline = Instant::now() + READ_TIMEOUT;
+    let wanted: Vec<FileSetting> = primary.query_all(FILE_SETTINGS, deadline).await?;
+    let existing: Vec<FileSetting> = own.query_all(FILE_SETTINGS, deadline).await?;
+    let libraries = own.query_value("SELECT setting FROM pg_config WHERE name = 'PKGLIBDIR'", deadline).await?;
+    let buffers =
+        primary.query_count("SELECT pg_size_bytes(current_setting('shared_buffers'))::text", deadline).await?;
+    // PostgreSQL's manual advises against buffers of more than 40 % of the memory.
+    let fits = memory_size().is_some_and(|size| buffers <= size / 5 * 2);
+
+    let (mut copied, mut left_out) = (Vec::new(), Vec::new());
+    for setting in wanted.iter().filter(|setting| !setting.is_of_machine()) {
+        let current = existing.iter().find(|own| own.name == setting.name);
+        if current.is_some_and(|own| own.value == setting.value || !own.is_from_initdb()) {
+            continue;
+        }
+        let is_safe = !FOR_OWNER.iter().any(|part| setting.name.contains(part))
+            && (fits || !setting.sizes_memory())
+            && setting.can_load(Path::new(&libraries))
+            && server.accepts_setting(&setting.name, &setting.value).await;
+        if is_safe {
+            copied.push((setting.name.as_str(), setting.value.as_str()));
+        } else {
+            left_out.push(setting.name.as_str());
+        }
+    }
+    server.configure_all(&copied)?;
+    let mut notes = Vec::new();
+    if !copied.is_empty() {
+        notes.push(format!("{} settings of the primary were copied to its {AUTO_CONF}", copied.len()));
+    }
+    if !left_out.is_empty() {
+        notes.push(format!("Set these yourself, if this machine needs them: {}", left_out.join(", ")));
+    }
+    Ok(notes)
+}
+
+/// Returns the bytes of memory that the machine has, or its container if that has fewer.
+fn memory_size() -> Option<u64> {
+    let info = fs::read_to_string("/proc/meminfo").ok()?;
+    let kibibytes: u64 = info.strip_prefix("MemTotal:")?.split_whitespace().next()?.parse().ok()?;
+    let system = kibibytes.saturating_mul(1024);
+    let container = fs::read_to_string("/sys/fs/cgroup/memory.max").ok().and_then(|text| text.trim().parse().ok());
+    Some(system.min(container.unwrap_or(u64::MAX)))
+}
+
+/// Appends the primary's rules to the server's own, which therefore win.
+async fn copy_rules(primary: &Session, own: &Session) -> Result<Vec<String>, Failure> {
+    let deadline = Instant::now() + READ_TIMEOUT;
+    let wanted: Vec<Rule> = primary.query_all(RULES, deadline).await?;
+    let existing: Vec<Rule> = own.query_all(RULES, deadline).await?;
+    let (copied, left_out) = choose_rules(&wanted, &existing);
+    let mut notes = Vec::new();
+    if !copied.is_empty() {
+        let path = own.query_value("SELECT current_setting('hba_file')", deadline).await?;
+        let lines: String = copied.iter().map(|rule| format!("{} {}\n", rule.matches, rule.method)).collect();
+        let append = || {
+            let mut file = fs::OpenOptions::new().append(true).open(&path)?;
+            file.write_all(format!("\n# Copied from the primary by failoverd\n{lines}").as_bytes())?;
+            file.sync_all()
+        };
+        append().map_err(|error| Failure::refused(format!("cannot write {path}: {error}")))?;
+        notes.push(format!("{} login rules of the primary were added to {path}", copied.len()));
+    }
+    if !left_out.is_empty() {
+        let rules: Vec<&str> = left_out.iter().map(|rule| rule.matches.as_str()).collect();
+        notes.push(format!("Add these login rules yourself, if this machine needs them: {}", rules.join(", ")));
+    }
+    Ok(notes)
+}
+
+/// Returns the rules to copy, and those to leave to the owner.
+///
+/// The first rule that matches a login decides. So nothing is copied after a rule that cannot be: a later, wider one
+/// would admit by password whom the primary asks for a certificate. To leave out `trust` only makes a login stricter.
+fn choose_rules<'a>(wanted: &'a [Rule], existing: &[Rule]) -> (Vec<&'a Rule>, Vec<&'a Rule>) {
+    let (mut copied, mut left_out, mut has_gap) = (Vec::new(), Vec::new(), false);
+    for rule in wanted.iter().filter(|rule| existing.iter().all(|own| own.matches != rule.matches)) {
+        has_gap |= !rule.is_plain;
+        if has_gap || rule.method == "trust" {
+            left_out.push(rule);
+        } else {
+            copied.push(rule);
+        }
+    }
+    (copied, left_out)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_rule_is_copied_that_would_admit_more_than_the_primary() {
+        let rule =
+            |matches: &str, method: &str, is_plain| Rule { matches: matches.into(), method: method.into(), is_plain };
+        let wanted = [
+            rule("own", "md5", true),
+            rule("monitor", "trust", true),
+            rule("web", "scram-sha-256", true),
+            rule("admin", "cert", false),
+            rule("all", "scram-sha-256", true),
+        ];
+        let (copied, left_out) = choose_rules(&wanted, &[rule("own", "reject", true)]);
+        let names = |rules: Vec<&Rule>| rules.iter().map(|rule| rule.matches.clone()).collect::<Vec<_>>();
+        assert_eq!(names(copied), ["web"]);
+        assert_eq!(names(left_out), ["monitor", "admin", "all"]);
+    }
+}

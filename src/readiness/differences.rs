@@ -1,0 +1,114 @@
+//! Compares the workloads of two regions, and holds back the differences that a rolling change may explain.
+
+use std::collections::HashMap;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use super::accepted;
+use super::inputs::ReadinessConfig;
+use crate::sync::lock;
+use kernel::model::{ActionSpec, EffectKind, Plan, PlanName, Readiness, Step, StepCheck, StepReadiness};
+use kernel::report::readiness::is_dispensable;
+use providers::registry::compare_workloads;
+use providers::sdk::clients::Clients;
+use providers::sdk::readiness::{AFFECTS, COMPARED, IN_ROLLOUT};
+
+/// A deploy or a change of settings reaches one region after the other. It is taken to be over after this time.
+const ROLLING_CHANGE: Duration = Duration::from_mins(30);
+/// The active region may be silent, and that must not hold up the other checks.
+const TIMEOUT: Duration = Duration::from_secs(4);
+
+/// Returns the action of a step that gives the target its size.
+fn growth(step: &Step) -> Option<&ActionSpec> {
+    step.work.action().filter(|spec| spec.effect == EffectKind::Scale && !is_dispensable(step))
+}
+
+/// Compares each workload that a failover starts with the one that the same step starts in the opposite direction.
+pub(super) async fn compare_releases(
+    config: &ReadinessConfig,
+    plan: &Plan,
+    clients: &Clients,
+    steps: &mut [StepReadiness],
+) {
+    let Some(opposite) = config.opposites.get(&plan.name).and_then(|name| config.plan(name)) else { return };
+    for result in steps {
+        let StepCheck::Found(findings) = &mut result.looked else { continue };
+        let specs = opposite.step(&result.step).and_then(growth).zip(plan.step(&result.step).and_then(growth));
+        let Some((active, standby)) = specs else { continue };
+        let compared = compare_workloads(&standby.target, (active, standby), clients, Instant::now() + TIMEOUT).await;
+        findings.extend(compared.into_iter().map(|finding| accepted::apply(finding, &config.table.accepts)));
+    }
+}
+
+/// For each plan whose sides have been compared, the time from which each harmful difference counts.
+#[derive(Default)]
+pub(super) struct RollingChanges(Mutex<HashMap<PlanName, HashMap<String, Instant>>>);
+
+impl RollingChanges {
+    /// Only shows the differences that have not outlasted a rolling change. One that is there at the first comparison
+    /// has an unknown age, and counts at once unless a side reports a rollout.
+    pub(super) fn hold_back(&self, plan: &PlanName, steps: &mut [StepReadiness], now: Instant) {
+        let findings = steps.iter_mut().filter_map(|step| match &mut step.looked {
+            StepCheck::Found(findings) => Some(findings),
+            _ => None,
+        });
+        let compared: Vec<_> = findings.flatten().filter(|finding| finding.measured.contains_key(COMPARED)).collect();
+        if compared.is_empty() {
+            return;
+        }
+        let mut plans = lock(&self.0);
+        let (earlier, mut current) = (plans.remove(plan), HashMap::new());
+        for finding in compared.into_iter().filter(|finding| finding.seen.contains_key(AFFECTS)) {
+            let counts_from = match &earlier {
+                None if !finding.measured.contains_key(IN_ROLLOUT) => now,
+                None => now + ROLLING_CHANGE,
+                Some(earlier) => earlier.get(&finding.subject).copied().unwrap_or(now + ROLLING_CHANGE),
+            };
+            current.insert(finding.subject.clone(), counts_from);
+            if now < counts_from {
+                let verdict = std::mem::replace(&mut finding.verdict, Readiness::Ready);
+                finding.measured.insert("counts if it outlasts a rolling change".into(), verdict.reason().into());
+                // Facts are compared with the last good result, and these would show as drift.
+                finding.seen.clear();
+            }
+        }
+        plans.insert(plan.clone(), current);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kernel::model::{Aspect, Finding};
+
+    /// Returns whether the difference counts at each of these minutes. Without a minute, the sides are alike.
+    fn counts(is_in_rollout: bool, minutes: &[Option<u64>]) -> Vec<bool> {
+        let (changes, start) = (RollingChanges::default(), Instant::now());
+        let compare = |minute: &Option<u64>| {
+            let mut finding = match minute {
+                Some(_) => Finding::not_ready("web", Aspect::Matches, "another release").with(AFFECTS, "the clients"),
+                None => Finding::ready("web", Aspect::Matches),
+            };
+            if is_in_rollout {
+                finding = finding.with_measurement(IN_ROLLOUT, "under way");
+            }
+            let looked = StepCheck::Found(vec![finding.with_measurement(COMPARED, "1 value")]);
+            let mut steps = [StepReadiness { step: "grow".into(), kind: "kubernetes.scale".into(), looked }];
+            changes.hold_back(&"failover".into(), &mut steps, start + Duration::from_mins(minute.unwrap_or(0)));
+            steps[0].looked.findings()[0].verdict != Readiness::Ready
+        };
+        minutes.iter().map(compare).collect()
+    }
+
+    #[test]
+    fn new_difference_counts_once_it_has_outlasted_a_rolling_change() {
+        assert_eq!(counts(false, &[None, Some(5), Some(30), Some(35)]), [false, false, false, true]);
+        assert_eq!(counts(false, &[None, Some(5), None, Some(35)]), [false; 4]);
+    }
+
+    #[test]
+    fn difference_at_the_first_comparison_counts_unless_a_side_is_in_a_rollout() {
+        assert_eq!(counts(false, &[Some(0), Some(5)]), [true, true]);
+        assert_eq!(counts(true, &[Some(0), Some(30)]), [false, true]);
+    }
+}

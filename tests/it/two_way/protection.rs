@@ -1,0 +1,217 @@
+//! "Protected" is proved: whatever is changed, the service survives the loss of its region, or the change was named.
+
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+use providers::postgres::client::connect;
+use providers::sdk::config::SecretText;
+use serde_json::Value;
+
+use super::BINARY;
+use fleet::aws::moto::{Fault as AwsFault, FaultKind};
+use fleet::eventually;
+use fleet::servers::dns::Dns;
+use fleet::servers::redis;
+use fleet::two_way::database::{Database, Fault, Location, REGIONS};
+use fleet::two_way::pairs::{PostgresPair, RedisPair};
+use fleet::two_way::{Regions, TIMEOUT, Testbed, route53_part};
+
+/// Each setting that a reload changes, with another value that it can have.
+const OTHER_VALUES: &str = "SELECT name || ' = ' || quote_literal(CASE vartype \
+        WHEN 'bool' THEN (setting = 'off')::text \
+        WHEN 'enum' THEN (SELECT min(other) FROM unnest(enumvals) AS other WHERE other <> setting) \
+        WHEN 'real' THEN (setting::numeric / 2 + min_val::numeric / 2)::text \
+        ELSE least(abs(setting::bigint) * 2 + 5000, max_val::bigint)::text END) \
+    FROM pg_settings WHERE context IN ('user', 'superuser', 'sighup') AND vartype <> 'string' \
+    AND source NOT IN ('client', 'session', 'override') ORDER BY name";
+
+/// Starts a daemon with a receiver. The records of the testbed lead to addresses that nobody has, so they are not tried.
+async fn start(database: Box<dyn Database>) -> Result<Testbed> {
+    let testbed = Testbed::start_with(BINARY, database, Vec::new(), |layout| layout.chat.clone()).await?;
+    testbed.edit_config("every = \"0s\"", "every = \"0s\"\nports = []")?;
+    testbed.output(&["reload"]).await?;
+    Ok(testbed)
+}
+
+/// Checks the service now. Returns its five claims, and all that `readiness` says.
+async fn check(testbed: &Testbed) -> Result<(String, String)> {
+    let findings = testbed.command(&["readiness", "--now", "--json"]).run(TIMEOUT).await?.stdout;
+    let text = testbed.output(&["services", "shop"]).await?;
+    Ok((text.split_whitespace().collect::<Vec<_>>().join(" "), findings))
+}
+
+async fn expect_claim(testbed: &Testbed, expected: &str) -> Result<String> {
+    eventually(TIMEOUT, expected, async || {
+        let (claims, _) = check(testbed).await?;
+        ensure!(claims.contains(expected), "{claims}");
+        Ok(claims)
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn login_that_the_standby_lacks_breaks_a_claim_and_refuses_a_switchover() -> Result<()> {
+    let mut testbed = start(Box::new(RedisPair::start_durable().await?)).await?;
+    let [master, replica] = [0, 1].map(|region| testbed.regions.database.urls(region, Location::Inside).remove(0));
+    let add_user = ["ACL", "SETUSER", "invoicer", "on", "nopass"];
+    redis::call::<()>(&master, &add_user).await?;
+    let claims = expect_claim(&testbed, "The standby is like the primary: broken").await?;
+    ensure!(claims.contains("user invoicer is present, and missing there"), "{claims}");
+    let refused = testbed.command(&["switchover", "shop", "--yes"]).run(TIMEOUT).await?;
+    ensure!(!refused.status.success() && refused.stderr.contains("invoicer"), "{refused:?}");
+
+    redis::call::<()>(&replica, &add_user).await?;
+    expect_claim(&testbed, "The standby is like the primary: proved").await?;
+    let claims = expect_claim(&testbed, "The data is there: proved").await?;
+    for line in ["yes, not proved", "It would notice: proved", "hear: proved", "It could act: not proved: this daemon"]
+    {
+        ensure!(claims.contains(line), "{line}: {claims}");
+    }
+    testbed.switch_over().await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn name_server_is_proved_by_a_write_once_the_daemon_may_act() -> Result<()> {
+    let dns = Dns::start("shop.example", &["api 60 A 192.0.2.1"]).await?;
+    let regions = Regions::start(Box::new(RedisPair::start_durable().await?), Vec::new()).await?;
+    let key = regions.dir().join("key");
+    let key_reference = fleet::two_way::agent::secret_reference(&key, "bm90IHRoZSBrZXk=")?;
+    let traffic = format!(
+        "traffic.dns = {{ server = '{}', zone = 'shop.example', name = 'api.shop.example', key_name = '{}', \
+         key = {key_reference}, values = {{ {} = ['192.0.2.1'], {} = ['192.0.2.2'] }} }}",
+        dns.addr(),
+        dns.key().name,
+        REGIONS[0],
+        REGIONS[1],
+    );
+    let service = regions.layout.declaration.replace(&route53_part(&regions.layout.zone, "api.shop.example"), &traffic);
+    let testbed = Testbed::launch(BINARY, regions, &service)?;
+    eventually(TIMEOUT, "the daemon", async || testbed.output(&["mode", "alert-only"]).await).await?;
+    testbed.edit_config("every = \"0s\"", "every = \"0s\"\nports = []")?;
+    testbed.output(&["reload"]).await?;
+    eventually(TIMEOUT, "the write to be left out", async || {
+        let (_, findings) = check(&testbed).await?;
+        ensure!(findings.contains("none is tried in mode alert-only"), "{findings}");
+        Ok(())
+    })
+    .await?;
+
+    testbed.output(&["mode", "auto"]).await?;
+    expect_claim(&testbed, "It could act: broken: update of").await?;
+    std::fs::write(&key, &dns.key().secret)?;
+    expect_claim(&testbed, "yes, not proved").await?;
+    assert_eq!(dns.dig("api.shop.example", "A").await?, ["192.0.2.1"]);
+    Ok(())
+}
+
+/// Runs statements on the PostgreSQL server of a region, and returns the first value of the last.
+async fn sql(testbed: &Testbed, region: usize, statements: &[&str]) -> Result<String> {
+    let url = SecretText::Plain(testbed.regions.database.urls(region, Location::Inside).remove(0));
+    let (deadline, mut value) = (Instant::now() + TIMEOUT, None);
+    let session = connect(&url, None, deadline).await?;
+    for statement in statements {
+        value = session.query(statement, deadline).await?.first.into_iter().flatten().flatten().next();
+    }
+    Ok(value.unwrap_or_default())
+}
+
+/// One change to the standby, the rights or the receivers.
+#[derive(Debug)]
+enum Change<'a> {
+    /// `name = value`, on the standby.
+    Setting(&'a str),
+    /// An action of the printed policy is denied.
+    Denial(&'a str),
+    NoReceiver,
+}
+
+impl Change<'_> {
+    /// Makes the change or takes it back. `standby` is the region that was the standby when it was made.
+    async fn set(&self, testbed: &Testbed, standby: usize, is_made: bool) -> Result<()> {
+        let moto = &testbed.regions.moto;
+        match *self {
+            Self::Setting(assignment) => {
+                let verb = if is_made { format!("SET {assignment}") } else { format!("RESET {}", self.name()) };
+                sql(testbed, standby, &[&format!("ALTER SYSTEM {verb}"), "SELECT pg_reload_conf()"]).await?;
+            }
+            Self::Denial(action) if is_made => {
+                let operation = action.split_once(':').context("an action has a service")?.1;
+                moto.inject_fault(AwsFault::new(FaultKind::AccessDenied).action(operation)).await?;
+                moto.deny(action, "implicitDeny").await?;
+            }
+            Self::Denial(action) => {
+                moto.clear_faults().await?;
+                moto.deny(action, "allowed").await?;
+            }
+            Self::NoReceiver => {
+                let (with, without) = (testbed.regions.layout.chat.as_str(), "# no receiver\n");
+                let (from, to) = if is_made { (with, without) } else { (without, with) };
+                testbed.edit_config(from, to)?;
+                testbed.output(&["reload"]).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the words by which a person would recognize it.
+    fn name(&self) -> &str {
+        match *self {
+            Self::Setting(assignment) => assignment.split(' ').next().unwrap_or_default(),
+            Self::Denial(action) => action.rsplit(':').next().unwrap_or_default(),
+            Self::NoReceiver => "nobody would be paged",
+        }
+    }
+}
+
+/// True if a claim names the change, or a finding that shows a problem or a difference.
+fn is_named(change: &Change<'_>, (claims, findings): &(String, String)) -> Result<bool> {
+    fn remarks(value: &Value) -> String {
+        match value {
+            Value::Object(finding) if finding.contains_key("subject") => {
+                format!("{:?} {:?}", finding.get("reason"), finding.get("measured"))
+            }
+            Value::Object(fields) => fields.values().map(remarks).collect(),
+            Value::Array(values) => values.iter().map(remarks).collect(),
+            _ => String::new(),
+        }
+    }
+    Ok(claims.contains(change.name()) || remarks(&serde_json::from_str(findings)?).contains(change.name()))
+}
+
+/// `DRAWS=200 SEED=7` draws more changes, and others.
+#[tokio::test(flavor = "multi_thread")]
+async fn each_change_is_named_or_the_service_survives_its_region() -> Result<()> {
+    let number = |name: &str, default: u64| std::env::var(name).map_or(Ok(default), |text| text.parse());
+    let mut random = fastrand::Rng::with_seed(number("SEED", 1)?);
+    let mut testbed = start(Box::new(PostgresPair::start(BINARY.as_ref()).await?)).await?;
+    let settings =
+        sql(&testbed, 1, &[&format!("SELECT string_agg(own, ';') FROM ({OTHER_VALUES}) AS all_of(own)")]).await?;
+    let settings: Vec<&str> = settings.split(';').collect();
+    let policy: Value = serde_json::from_str(&testbed.output(&["iam", "--document"]).await?)?;
+    let statements = policy["Statement"].as_array().context("a policy has statements")?;
+    let actions = statements.iter().flat_map(|statement| statement["Action"].as_array()).flatten();
+    let actions: Vec<&str> = actions.filter_map(Value::as_str).collect();
+
+    for draw in 0..number("DRAWS", 4)? {
+        let change = match draw % 4 {
+            0 | 2 => Change::Setting(random.choice(&settings).context("there are settings")?),
+            _ if random.u8(..8) == 0 => Change::NoReceiver,
+            _ => Change::Denial(random.choice(&actions).context("there are actions")?),
+        };
+        eventually(TIMEOUT, "a service that is protected, without that remark", async || {
+            let shown = check(&testbed).await?;
+            ensure!(shown.0.contains("is protected") && !is_named(&change, &shown)?, "{change:?}: {shown:?}");
+            Ok(())
+        })
+        .await?;
+        let standby = 1 - testbed.regions.active;
+        change.set(&testbed, standby, true).await?;
+        let is_named = is_named(&change, &check(&testbed).await?)?;
+        if !is_named {
+            testbed.lose_active_region(Fault::Kill, drop).await.with_context(|| format!("{change:?} was not named"))?;
+        }
+        println!("{change:?}: {}", if is_named { "named" } else { "survived" });
+        change.set(&testbed, standby, false).await?;
+    }
+    Ok(())
+}
