@@ -172,6 +172,7 @@ def reboot_db_instance(self, db_instance_identifier):
     """APIReference/API_RebootDBInstance.html: "a momentary outage ... during which the DB instance
     status is set to rebooting"."""
     instance = available(self, db_instance_identifier)
+    instance.awaits_reboot = False
     return transit(instance, "reboot", "rebooting", "available")
 
 
@@ -216,6 +217,8 @@ def modify_db_instance(original):
         new_name = db_kwargs.get("new_db_instance_identifier")
         if not new_name:
             former_groups = list(instance.vpc_security_group_ids)
+            if db_kwargs.get("db_parameter_group_name") not in (None, instance.db_parameter_group_name):
+                instance.awaits_reboot = True
             original(self, db_instance_identifier, db_kwargs)
             if DELAYS["rds_security_groups"] and instance.vpc_security_group_ids != former_groups:
                 instance.former_groups = former_groups
@@ -237,6 +240,16 @@ def modify_db_instance(original):
     return modify
 
 
+def parameter_groups(original):
+    """APIReference/API_ModifyDBInstance.html: another parameter group has no effect until the instance is rebooted."""
+
+    def describe(self):
+        status = "pending-reboot" if getattr(self, "awaits_reboot", False) else "in-sync"
+        return [{"DBParameterGroupName": group.name, "ParameterApplyStatus": status} for group in original(self)]
+
+    return describe
+
+
 def delete_db_instance(original):
     """APIReference/API_DeleteDBInstance.html. A replica is taken off its source's list first: moto
     looks for it there by identifier, which fails for a source in another region."""
@@ -253,6 +266,7 @@ def delete_db_instance(original):
 
 def install():
     DBInstance.status_infos = property(status_infos)
+    DBInstance.db_parameter_groups = parameter_groups(DBInstance.db_parameter_groups)
     RDSResponse.switchover_read_replica = switchover_read_replica
     RDSBackend.promote_read_replica = promote_read_replica
     RDSBackend.reboot_db_instance = reboot_db_instance

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use aws_sdk_rds::Client;
 use aws_sdk_rds::types::DbInstance;
+use jiff::Timestamp;
 use serde_json::Value;
 
 use super::create_replica::{is_replicating, presign_for_source};
@@ -15,6 +16,7 @@ use super::inherit::{Role, with_portable_settings, with_regional_settings, with_
 use super::receipt::{DISCARDED, Deletion, storage_bytes};
 use super::retired::{Replaced, Retired, identity, name};
 use crate::aws;
+use crate::aws::consistency::LATE_START;
 use crate::aws::rds::RdsRejoin;
 use crate::aws::rds::api::{fetch_instance, find_instance, paced_client};
 use crate::aws::rds::encryption::check_key;
@@ -75,10 +77,20 @@ enum Next<'a> {
     },
     Create,
     SetParameterGroup(String),
+    /// Reboots the replica, so that it runs with its parameter group.
+    Reboot,
     AttachRole {
         role: Role<'a>,
         replica: &'a DbInstance,
     },
+}
+
+/// A change that RDS may show only some time after it has accepted it.
+#[derive(Clone, Copy, Debug)]
+enum Change {
+    Rename,
+    ParameterGroup,
+    Reboot,
 }
 
 fn wait_for(db_instance: &DbInstance) -> Next<'static> {
@@ -100,6 +112,24 @@ impl Rejoin {
             check_epoch(context, name(db_instance), db_instance.tag_list())?;
         }
         Ok(Instances { source, current, retired })
+    }
+
+    fn change_key(&self, context: &ActionContext, change: Change) -> String {
+        format!("rds {change:?} {} {} {:?}", self.params.region, self.params.instance, context.run)
+    }
+
+    fn record_change(&self, context: &ActionContext, change: Change) {
+        self.clients.remember_change(&self.change_key(context, change), &Timestamp::now().to_string());
+    }
+
+    /// Returns the time since this run has requested the change, if it has since the daemon started.
+    fn since_change(&self, context: &ActionContext, change: Change) -> Option<Duration> {
+        let at: Timestamp = self.clients.last_change(&self.change_key(context, change))?.parse().ok()?;
+        Some(Timestamp::now().duration_since(at).unsigned_abs())
+    }
+
+    fn may_be_under_way(&self, context: &ActionContext, change: Change) -> bool {
+        self.since_change(context, change).is_some_and(|age| age < LATE_START)
     }
 
     fn replaced<'a>(&'a self, instance: &'a DbInstance, instances: &'a Instances) -> Replaced<'a> {
@@ -156,7 +186,7 @@ impl Rejoin {
                 && !is_unrecoverable(instance_status(db_instance))
         };
         match current {
-            Some(replica) if is_successor(replica) => Ok(self.next_for_successor(replica, instances)),
+            Some(replica) if is_successor(replica) => Ok(self.next_for_successor(context, replica, instances)),
             _ if !is_serving(instance_status(source)) => Ok(wait_for(source)),
             Some(former) => self.next_for_former(context, former, retired.as_ref()),
             None if retired.is_some() || self.deleted.get().is_some() || self.params.subnet_group.is_some() => {
@@ -169,7 +199,12 @@ impl Rejoin {
         }
     }
 
-    fn next_for_successor<'a>(&self, replica: &'a DbInstance, instances: &'a Instances) -> Next<'a> {
+    fn next_for_successor<'a>(
+        &self,
+        context: &ActionContext,
+        replica: &'a DbInstance,
+        instances: &'a Instances,
+    ) -> Next<'a> {
         if !is_replicating(replica) {
             return Replication::from_instance(replica).problem(name(replica)).map_or(wait_for(replica), Next::Wait);
         }
@@ -177,7 +212,13 @@ impl Rejoin {
         if let Some(group) = self.placement(instances).parameter_group
             && !has_custom_group
         {
+            if self.may_be_under_way(context, Change::ParameterGroup) {
+                return Next::Wait(format!("{} gets the parameter group {group}", name(replica)));
+            }
             return Next::SetParameterGroup(group);
+        }
+        if let Some(next) = self.next_for_parameters(context, replica) {
+            return next;
         }
         let Some(retired) = instances.retired.present() else { return Next::Done { replica, blocker: None } };
         let is_pending = |role: &Role<'_>| !role.is_attached_to(replica) && !role.was_requested_for(replica);
@@ -186,6 +227,20 @@ impl Rejoin {
             None if self.params.delete_retired => Next::DeleteRetired { retired, replica },
             None => Next::Done { replica, blocker: None },
         }
+    }
+
+    /// A parameter group that is attached after the creation has no effect until a reboot, and the standby's application
+    /// may need it to log in. Only the replica that this step has made is rebooted, and once: any other may have readers.
+    /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_ModifyDBInstance.html>
+    fn next_for_parameters(&self, context: &ActionContext, replica: &DbInstance) -> Option<Next<'static>> {
+        let group = replica.db_parameter_groups().first().filter(|_| is_created_by_step(replica, context))?;
+        let is_pending = match group.parameter_apply_status()? {
+            "applying" => true,
+            "pending-reboot" if self.since_change(context, Change::Reboot).is_none() => return Some(Next::Reboot),
+            "pending-reboot" => self.may_be_under_way(context, Change::Reboot),
+            _ => false,
+        };
+        is_pending.then(|| Next::Wait(format!("{} does not run with its parameter group yet", name(replica))))
     }
 
     fn next_for_former<'a>(
@@ -219,6 +274,9 @@ impl Rejoin {
                 refuse(format!("{instance} accepts writes: fence it first, with rds.fence"))
             }
             Some(retired) if identity(retired) == identity(former) => {
+                Ok(Next::Wait(format!("{instance} is being renamed")))
+            }
+            _ if self.may_be_under_way(context, Change::Rename) => {
                 Ok(Next::Wait(format!("{instance} is being renamed")))
             }
             _ => Ok(Next::Retire(former)),
@@ -270,12 +328,21 @@ impl Rejoin {
                 self.delete(context, retired, &receipt, deadline).await
             }
             Next::AttachRole { role, replica } => self.attach_role(context, role, replica, deadline).await,
-            // It takes effect at the next reboot, at the latest that of a promotion.
+            Next::Reboot => {
+                let instance = &self.params.instance;
+                let request = self.client(deadline).await?.reboot_db_instance().db_instance_identifier(instance);
+                let permit = context.acquire_permit()?;
+                let result = aws::write(permit, "rds RebootDBInstance", deadline, request.send()).await;
+                tolerate_refusal(result.map(drop), &format!("{instance} gets its parameters only at its next reboot"))?;
+                self.record_change(context, Change::Reboot);
+                Ok(Progress::Changed(format!("the reboot of {instance} was requested")))
+            }
             Next::SetParameterGroup(group) => {
                 let request = self.client(deadline).await?.modify_db_instance();
                 let request = request.db_instance_identifier(&self.params.instance).db_parameter_group_name(&group);
                 let permit = context.acquire_permit()?;
                 aws::write(permit, "rds ModifyDBInstance", deadline, request.send()).await?;
+                self.record_change(context, Change::ParameterGroup);
                 Ok(Progress::Waiting(format!("{} gets the parameter group {group}", self.params.instance)))
             }
         }
@@ -384,6 +451,7 @@ impl Rejoin {
             .apply_immediately(true);
         let permit = context.acquire_permit()?;
         aws::write(permit, "rds ModifyDBInstance", deadline, request.send()).await?;
+        self.record_change(context, Change::Rename);
         Ok(Progress::Changed(format!("RDS is renaming {} to {retired_name}", name(former))))
     }
 

@@ -166,6 +166,7 @@ impl RequiredPermissions for RdsRejoin {
         .optional("to delete"),
         Requirement::aws_everywhere(PROXY_READS).optional("to delete, and to name the proxies"),
         Requirement::aws(&["rds:ModifyDBInstance"], Self::source_arn).optional("for the settings of the primary"),
+        Requirement::aws(&["rds:RebootDBInstance"], Self::arn).optional("to apply its parameter group"),
         Requirement::aws(&["rds:AddRoleToDBInstance"], Self::arn).optional("for associated roles"),
         Requirement::manual("`iam:PassRole` on the roles of the instance").optional("to carry them over"),
         Requirement::aws(&["kms:DescribeKey"], |params: &Self| {

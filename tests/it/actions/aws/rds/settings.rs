@@ -111,3 +111,46 @@ async fn readiness_lists_what_the_standby_lacks_and_checks_its_key() -> Result<(
     ensure!(is_protected(&output), "{output}");
     Ok(())
 }
+
+/// Gives `shop` in the first region a parameter group with one value.
+async fn set_parameter(moto: &Moto, name: &str, value: &str) -> Result<()> {
+    let group = ("DBParameterGroupName", "tuned");
+    let create = [group, ("DBParameterGroupFamily", "postgres16"), ("Description", "test")];
+    moto.query("rds", EAST, "CreateDBParameterGroup", &create).await?;
+    let parameter = [
+        group,
+        ("Parameters.Parameter.1.ParameterName", name),
+        ("Parameters.Parameter.1.ParameterValue", value),
+        ("Parameters.Parameter.1.ApplyMethod", "pending-reboot"),
+    ];
+    moto.query("rds", EAST, "ModifyDBParameterGroup", &parameter).await?;
+    modify(moto, &[group]).await
+}
+
+#[tokio::test]
+async fn values_of_the_parameter_groups_are_compared() -> Result<()> {
+    let moto = Moto::start().await?;
+    moto.create_db_with_replica("shop", "shop-west").await?;
+    set_parameter(&moto, "timezone", "Europe/Paris").await?;
+    let promote = action(&moto, "rds.promote_read_replica", json!({ "region": WEST, "instance": "shop-west" }));
+    let reasons = promote.not_ready_reasons().await;
+    ensure!(reasons.contains("timezone is Europe/Paris, and UTC there"), "{reasons}");
+    // A policy of an earlier release lacks this permission.
+    moto.inject_fault(Fault::new(FaultKind::AccessDenied).action("DescribeDBParameters")).await?;
+    assert_eq!(promote.not_ready_reasons().await, "");
+    Ok(())
+}
+
+#[tokio::test]
+async fn new_replica_is_rebooted_once_for_its_parameter_group() -> Result<()> {
+    let moto = after_failover().await?;
+    set_parameter(&moto, "rds.force_ssl", "0").await?;
+    fence(&moto).run().await?;
+    moto.clear_calls().await?;
+    rejoin(&moto, json!({})).run().await?;
+    let reboots = moto.calls_of("RebootDBInstance").await?;
+    assert_eq!(Vec::from_iter(reboots.iter().map(|call| &call.params["DBInstanceIdentifier"])), ["shop"]);
+    let described = moto.query("rds", EAST, "DescribeDBInstances", &[("DBInstanceIdentifier", "shop")]).await?;
+    ensure!(described.contains("tuned") && !described.contains("pending-reboot"), "{described}");
+    Ok(())
+}
