@@ -239,6 +239,8 @@ impl Detector {
         let was_in_doubt = self.in_doubt();
         let before = (self.health, self.degraded, self.replication_state());
         let health = observation.health();
+        let hangs =
+            matches!(&observation, ProbeObservation::Down { facts: Some(facts), .. } if facts.has(Symptom::Hangs));
         let cause = match observation {
             ProbeObservation::Up { latency, facts, degraded } => {
                 // The latency is zero if the configuration maps a failure to Up.
@@ -247,7 +249,7 @@ impl Detector {
                 degraded
             }
             ProbeObservation::Down { cause, facts } => {
-                self.record_facts(started, facts);
+                self.record_facts(started, facts.filter(|_| !hangs));
                 Some(cause)
             }
             ProbeObservation::Unknown { cause } => Some(cause),
@@ -263,7 +265,9 @@ impl Detector {
         self.latest = Some(LatestObservation { started, cause });
         self.answering_for = match health {
             Health::Up if self.health != Some(Health::Down) => None,
-            Health::Down if self.got_no_answer() => self.answering_for.and_then(|left| NonZeroU32::new(left.get() - 1)),
+            Health::Down if self.got_no_answer() && !hangs => {
+                self.answering_for.and_then(|left| NonZeroU32::new(left.get() - 1))
+            }
             Health::Up | Health::Down => NonZeroU32::new(self.settings.fall),
             Health::Unknown => self.answering_for,
         };
@@ -337,7 +341,7 @@ impl Detector {
         self.health == Some(Health::Down) && self.got_no_answer()
     }
 
-    /// True if the target fails, but has answered one of the last `fall` attempts.
+    /// True if the target fails, but has answered one of the last `fall` attempts, or accepted its connection.
     pub(crate) fn fails_with_answer(&self) -> bool {
         self.answering_for.is_some()
     }

@@ -160,3 +160,15 @@ fn unknown_observations_do_not_renew_vote() {
     assert!(detector.is_fresh(at(5)));
     assert!(!detector.is_fresh(at(6)));
 }
+
+#[test]
+fn target_that_accepts_connections_and_hangs_is_still_there() {
+    let mut facts = ProbeFacts::default();
+    facts.set(Symptom::Hangs);
+    let hangs = ProbeObservation::Down { cause: Cause::new(CauseKind::Timeout, ""), facts: Some(Box::new(facts)) };
+    let mut detector = detector(2, 1);
+    feed(&mut detector, &[up(), hangs.clone(), hangs.clone(), hangs]);
+    assert!(detector.fails_with_answer() && detector.facts.is_none());
+    feed(&mut detector, &[down(), down()]);
+    assert!(!detector.fails_with_answer());
+}

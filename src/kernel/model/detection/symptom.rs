@@ -24,4 +24,6 @@ pub enum Symptom {
     StorageFull,
     /// The process does not run.
     Stopped,
+    /// The target accepted a new connection, and then gave no answer in time. Nothing else is known of it.
+    Hangs,
 }

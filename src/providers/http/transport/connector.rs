@@ -14,7 +14,7 @@ use crate::sdk::prober::ProbeContext;
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::dial::classify_race;
 use crate::sdk::prober::resolver::NameResolver;
-use crate::sdk::prober::stage::{Stage, in_stage};
+use crate::sdk::prober::stage::{Stage, in_stage, record_connection};
 use kernel::model::CauseKind;
 
 /// Opens connections.
@@ -50,6 +50,7 @@ impl Connector {
     pub(crate) async fn connect_to(&self, origin: &Origin, addresses: &[SocketAddr]) -> Result<Connection, ProbeError> {
         let socket =
             in_stage(Stage::Connect, race_with_nagle(addresses)).await.map_err(|errors| classify_race(&errors))?;
+        record_connection();
         self.secure(origin, Connection::new(socket)).await
     }
 

@@ -8,7 +8,7 @@ use futures::FutureExt;
 use super::distance::{self, Allowance};
 use crate::sdk::prober::stage::StageTracker;
 use crate::sdk::traits::AnyProbe;
-use kernel::model::{CauseKind, Health, ProbeObservation};
+use kernel::model::{CauseKind, Health, ProbeFacts, ProbeObservation, Symptom};
 
 /// Runs one attempt with a timeout. A timeout is Down (`timeout`), unless the probe was waiting for a local dependency
 /// ([`stage`](crate::sdk::prober::stage)). A panic is Unknown (`local_resource`).
@@ -21,7 +21,14 @@ pub async fn run_attempt(probe: &dyn AnyProbe, timeout: Duration) -> ProbeObserv
         Ok(Err(_)) => {
             ProbeObservation::unknown(CauseKind::LocalResource, "the probe itself failed (a bug: it panicked)")
         }
-        Err(_) => tracker.timed_out(timeout).into(),
+        Err(_) => match tracker.timed_out(timeout).into() {
+            ProbeObservation::Down { cause, .. } if tracker.is_connected() => {
+                let mut facts = ProbeFacts::default();
+                facts.set(Symptom::Hangs);
+                ProbeObservation::Down { cause, facts: Some(Box::new(facts)) }
+            }
+            observation => observation,
+        },
     }
 }
 

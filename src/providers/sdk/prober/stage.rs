@@ -5,7 +5,7 @@
 
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, AtomicU16, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, Ordering};
 use std::time::Duration;
 
 use super::classify::ProbeError;
@@ -43,6 +43,8 @@ struct StageState {
     stage: AtomicU8,
     /// The current step and the total number of steps, one byte each. Zero if there are no steps.
     step: AtomicU16,
+    /// See [`record_connection`].
+    has_connected: AtomicBool,
 }
 
 /// Tracks the stage of one attempt.
@@ -78,6 +80,11 @@ impl StageTracker {
             error.detail = format!("{}{}", step_prefix(step, total), error.detail);
         }
         error
+    }
+
+    /// True if the attempt waits for the answer of an application that has accepted its connection.
+    pub(super) fn is_connected(&self) -> bool {
+        self.get() == Stage::Answer && self.0.has_connected.load(Ordering::Relaxed)
     }
 
     fn stage_timeout(&self, within: HumanDuration) -> ProbeError {
@@ -120,6 +127,11 @@ pub async fn in_stage<F: Future>(stage: Stage, work: F) -> F::Output {
         let _ = STAGE.try_with(|tracker| tracker.stage.store(previous, Ordering::Relaxed));
     }
     output
+}
+
+/// Records that an application has accepted a new connection. One that is reused says nothing: its peer may be gone.
+pub(crate) fn record_connection() {
+    let _ = STAGE.try_with(|tracker| tracker.has_connected.store(true, Ordering::Relaxed));
 }
 
 /// Records that the attempt is at `step` (from 1) of `total`, which a timeout then reports.
