@@ -100,11 +100,17 @@ fn compare(before: Scene<'_>, after: Scene<'_>) -> Option<(Breach, String)> {
     };
     let pairs = before.server_ids(best).zip(after.world.used_servers(after.service, entry));
     pairs.filter(|(old, _)| !before.memory.servers[*old].has_gone_back).find_map(|(old, new)| {
+        let is_replaced = before.world.databases.serving(old) != old;
         let old = &before.world.databases[old];
         let lost = after.missing(new).shared_with(&old.log).duration();
         let text = format!("which gives up {} of the customers' writes in {}", format_span(lost), old.probe.as_ref()?);
         // Who is served keeps the database. To move it without a loss is to keep it.
-        let allowed = if before.is_served() { Duration::ZERO } else { before.limits.excessive_loss() };
+        let allowed = match before.is_served() {
+            // A former primary that has the clients again may be left for the one that has more of their writes.
+            true if is_replaced => after.world.databases[new].log.without(&old.log).duration(),
+            true => Duration::ZERO,
+            false => before.limits.excessive_loss(),
+        };
         (lost > allowed).then_some((breach, text))
     })
 }

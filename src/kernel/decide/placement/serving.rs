@@ -14,7 +14,7 @@ use crate::model::response::service_roles::PendingReason;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Serving {
-    /// No region serves, or only from a database that has gone backwards.
+    /// No region serves, or only from a database that has gone backwards or was replaced.
     Nowhere,
     From(RegionId),
     /// The evidence disagrees, and this region is the likeliest.
@@ -38,6 +38,15 @@ pub(super) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
         .copied()
         .filter(|id| member.serves(*id) || (member.clients(*id) == Clients::AtOther && shows_life(*id)));
     if let Some(rival) = with_clients.min_by_key(|id| (!member[*id].is_in_use, member[*id].rank)) {
+        // A finished move has left this primary, and the record was set back to it since. It lacks all that the
+        // customers have written after that move, so to keep it may cost far more than to leave it again.
+        let pending = assessment.direction(rival).pending(inputs.ledger);
+        if member[rival].standing == Standing::Replaced
+            && pending.is_some_and(|pending| pending.reason == PendingReason::WasActive)
+            && is_primary(&ACTIVE)
+        {
+            return Serving::Nowhere;
+        }
         let is_contested =
             member[ACTIVE].traffic != Traffic::Elsewhere && member.outage.is_none() && is_active_in_use(rival);
         let serves_other_member = assessment.unit.situation.members.iter().any(|other| {
