@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use crate::decide::context::DecideContext;
 use crate::decide::maintenance::blocking_window;
-use crate::decide::placement::observe::parts::{doubled_process, start_of, stopped_processes};
+use crate::decide::placement::member::{ACTIVE, Answer, Application, Member, OutageStage, RegionId};
+use crate::decide::placement::observe::parts::{start_of, stopped_processes, stray_process};
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::stored::Direction;
 use crate::decide::sizes::differences::compare_probed;
-use crate::model::{AdjustmentKind, Importance, Mode, Now};
+use crate::model::{AdjustmentKind, Importance, Mode, Now, Truth};
 use crate::wording::ServiceFact;
 
 /// Maximum number of times that a region's processes are stopped within [`STOP_WINDOW`]. Whatever keeps starting them
@@ -30,14 +31,34 @@ pub(super) fn start_processes(cx: &mut DecideContext<'_>, now: Now, directions: 
     }
 }
 
-/// Stops or reports a process that runs in the direction's `to` beside the active region.
-pub(super) fn stop_doubled_process(cx: &mut DecideContext<'_>, now: Now, direction: Direction<'_>) {
+/// True if a process that runs only in this standby would be in the way of the repair.
+///
+/// After a reboot, a unit may start where it was first installed, and not where the service runs. It cannot serve from
+/// a standby's database, and it keeps its twin from being started. Until the outage is confirmed, this may be the first
+/// half of a move by hand; and where the standby's application is healthy, a switchover is the way out.
+fn is_start_blocked(member: &Member, standby: RegionId) -> bool {
+    member.outage.is_some_and(|outage| outage.stage == OutageStage::Confirmed && outage.answer == Answer::None)
+        && member[ACTIVE].database.can_serve()
+        && member.has_clients(ACTIVE)
+        && member[standby].application != Application::Up
+}
+
+/// Stops or reports a process that belongs in the active region, and runs in the `standby`, the direction's `to`.
+pub(super) fn stop_stray_process(
+    cx: &mut DecideContext<'_>,
+    now: Now,
+    direction: Direction<'_>,
+    (member, standby): (&Member, RegionId),
+) {
     let (inputs, service, region) = (cx.inputs(), direction.service(), &direction.pair.to);
-    let Some(probe) = doubled_process(inputs, now, direction).and_then(|process| process.probes.get(region)).cloned()
-    else {
+    let doubled = stray_process(inputs, now, direction, Truth::True);
+    let is_misplaced =
+        is_start_blocked(member, standby) && stray_process(inputs, now, direction, Truth::False).is_some();
+    let doubled = doubled.and_then(|process| process.probes.get(region)).cloned();
+    if doubled.is_none() && !is_misplaced {
         cx.notifier.scenario_mut(direction.index).reasons.remove(DOUBLED);
         return;
-    };
+    }
     let stop = AdjustmentKind::Stop.in_region(region);
     let is_handled = inputs.ledger.active_run_of(service).is_some_and(|run| !run.is_reprotect())
         || inputs.ledger.resizes.get(service).into_iter().flatten().any(|resize| resize.sizing == stop);
@@ -49,7 +70,9 @@ pub(super) fn stop_doubled_process(cx: &mut DecideContext<'_>, now: Now, directi
     let stops = recent.filter(|run| run.service == lane && run.has_changes()).count();
     if stops < MAX_STOPS && effective_mode(inputs.settings, inputs.ledger, direction.scenario) == Mode::Auto {
         compare_probed(cx, now, direction, &stop);
-    } else if cx.notifier.scenario_mut(direction.index).reasons.insert(Cow::Borrowed(DOUBLED)) {
+    } else if let Some(probe) = doubled
+        && cx.notifier.scenario_mut(direction.index).reasons.insert(Cow::Borrowed(DOUBLED))
+    {
         let fact = ServiceFact::ProcessRunsTwice { probe: &probe, active: &direction.pair.from, region };
         direction.notify(cx, now, Importance::Page, fact.of(service.as_str()));
     }

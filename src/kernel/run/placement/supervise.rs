@@ -26,7 +26,7 @@ use crate::decide::worse_outage::{ask_again, page_new_faults, page_unobserved_pa
 use crate::model::{Importance, Now, Settings};
 use crate::run::context::RunContext;
 use crate::run::placement::ending::{end_run, skip_router_checks};
-use crate::run::placement::processes::{start_processes, stop_doubled_process};
+use crate::run::placement::processes::{start_processes, stop_stray_process};
 use crate::run::placement::reinstate::{lift_fence, restore_traffic};
 use crate::run::placement::reprotect::{fence_old_side, restore_standby};
 use crate::run::placement::switchover::start_requested;
@@ -141,8 +141,8 @@ fn reconcile(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, dut
     }
     page_unobserved_parts(&mut cx.decide_context(), now, &assessment.directions);
     announce_serving_standby(&mut cx.decide_context(), now, assessment.direction(ACTIVE));
-    for &direction in &assessment.directions {
-        stop_doubled_process(&mut cx.decide_context(), now, direction);
+    for standby in assessment.member.others() {
+        stop_stray_process(&mut cx.decide_context(), now, assessment.direction(standby), (&assessment.member, standby));
     }
     // A fence goes first, because the action may take the service's turn.
     for &(region, upkeep) in &duties.upkeep {

@@ -4,7 +4,7 @@ use crate::decide::context::Inputs;
 use crate::decide::placement::member::{Database, Repair, StrayPart, Traffic};
 use crate::decide::placement::observe::lost_primary::fails_for_lost_primary;
 use crate::decide::placement::observe::servers::Observed;
-use crate::decide::policy::effective_mode;
+use crate::decide::policy::{effective_mode, plan_duration};
 use crate::decide::regions::stored::{Direction, last_run_end};
 use crate::journal::state::run::RunLedger;
 use crate::model::AdjustmentKind::{Grow, Start, Stop};
@@ -49,13 +49,19 @@ pub(crate) fn lacks_process(inputs: Inputs<'_>, now: Now, direction: Direction<'
     processes.any(|process| process.serves_clients && runs(inputs, now, service, process, region) == Truth::False)
 }
 
-/// Returns a process that must run in one region at a time, and runs in both of this direction. One that belongs to a
-/// test or to a move by hand is left out.
-pub(crate) fn doubled_process<'a>(inputs: Inputs<'a>, now: Now, direction: Direction<'_>) -> Option<&'a Process> {
+/// Returns a process that must run in one region at a time, and runs in the direction's `to`, while `in_active` says
+/// whether it runs in `from`. One that belongs to a test or to a move by hand is left out.
+pub(crate) fn stray_process<'a>(
+    inputs: Inputs<'a>,
+    now: Now,
+    direction: Direction<'_>,
+    in_active: Truth,
+) -> Option<&'a Process> {
     let (service, pair) = (direction.service(), direction.pair);
     let process = inputs.decider.parts().of(service).processes.iter().find(|process| {
         process.is_active_only
-            && [&pair.to, &pair.from].iter().all(|region| runs(inputs, now, service, process, region) == Truth::True)
+            && runs(inputs, now, service, process, &pair.to) == Truth::True
+            && runs(inputs, now, service, process, &pair.from) == in_active
     })?;
     let observed = Observed::new(inputs, now, direction);
     let is_unused = !observed.target().takes_writes()
@@ -77,8 +83,14 @@ pub(super) fn repair(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>],
         inputs.ledger.runs.newest(None).take_while(|run| !stopped.is_empty() && now.mono_of(run.started) > since);
     let lift = recent.find(|run| run.purpose == Purpose::LiftFence && run.service == *service);
     let since = lift.map_or(since, |run| now.mono_of(run.started));
+    // A start holds the move for as long as a start takes. An application that crashes at each start keeps that run
+    // busy until its timeout, and the customers would wait for it beside a healthy standby.
+    let is_overdue = |run: &RunLedger| {
+        now.wall.since(run.started) > plan_duration(inputs.ledger, &run.plan).max(first.scenario.confirm_for.get())
+    };
     let was_tried = |process: &&Process| {
-        last_run_end(inputs, now, &start_of(process, &first.pair.from).run_key(service)) > Some(since)
+        let lane = start_of(process, &first.pair.from).run_key(service);
+        last_run_end(inputs, now, &lane) > Some(since) || inputs.ledger.active_run_of(&lane).is_some_and(is_overdue)
     };
     if stopped.is_empty() || stopped.iter().any(was_tried) {
         return None;
