@@ -47,6 +47,15 @@ impl Engine {
             }
         }
     }
+
+    async fn compare(self, primary: &Server, standby: &Server, deadline: Instant) -> Result<Vec<String>, Failure> {
+        let logins = [primary, standby].map(|server| SecretText::Plain(server.login().to_owned()));
+        match self {
+            Self::Postgres => postgres::survey::compare(&logins, standby.found.is_primary, deadline).await,
+            Self::Mysql => crate::mysql::compare(&logins, deadline).await,
+            Self::Redis => redis::description::lasting_harms(&logins, deadline).await,
+        }
+    }
 }
 
 /// One server of a [`Pair`].
@@ -58,12 +67,22 @@ pub struct Server {
     pub found: Survey,
 }
 
+#[doc(hidden)]
+impl Server {
+    /// Returns the URL with its password, if it needs one.
+    pub fn login(&self) -> &str {
+        self.found.secret_url.as_deref().unwrap_or(&self.url)
+    }
+}
+
 /// A primary, and its standby or the empty server that is to become one.
 #[doc(hidden)]
 pub struct Pair {
     engine: Engine,
     pub primary: Server,
     pub standby: Server,
+    /// The differences after which clients would fail on the standby.
+    pub differences: Vec<String>,
 }
 
 #[doc(hidden)]
@@ -102,7 +121,9 @@ impl Pair {
         {
             found.missing_settings.push(format!("server_id = {}", id + 1));
         }
-        Ok(Self { engine, primary, standby })
+        // Readiness compares them again, and says what it cannot read.
+        let differences = engine.compare(&primary, &standby, deadline).await.unwrap_or_default();
+        Ok(Self { engine, primary, standby, differences })
     }
 
     /// True if the standby is an empty server so far.

@@ -66,13 +66,21 @@ pub(crate) fn build(action: MysqlAction, clients: Arc<Clients>) -> Result<Box<dy
 }
 
 #[cfg(feature = "mysql")]
-pub(crate) use survey::survey;
+pub(crate) use survey::{compare, survey};
 
 #[cfg(not(feature = "mysql"))]
 pub(crate) async fn survey(
     _: &str,
     _: std::time::Instant,
 ) -> Result<crate::sdk::survey::Survey, crate::sdk::failure::Failure> {
+    Err(crate::sdk::failure::Failure::refused(crate::sdk::features::MissingFeature("mysql").to_string()))
+}
+
+#[cfg(not(feature = "mysql"))]
+pub(crate) async fn compare(
+    _: &[crate::sdk::config::SecretText; 2],
+    _: std::time::Instant,
+) -> Result<Vec<String>, crate::sdk::failure::Failure> {
     Err(crate::sdk::failure::Failure::refused(crate::sdk::features::MissingFeature("mysql").to_string()))
 }
 

@@ -4,9 +4,11 @@ use std::time::Instant;
 
 use super::client::{Flavor, connect_by};
 use super::server::contents;
+use super::server::description::{describe, harm_of};
 use super::server::state::State;
 use crate::sdk::config::SecretText;
 use crate::sdk::failure::Failure;
+use crate::sdk::readiness::description::harms;
 use crate::sdk::survey::{Survey, password_from, with_login};
 
 pub(crate) async fn survey(url: &str, deadline: Instant) -> Result<Survey, Failure> {
@@ -34,4 +36,11 @@ pub(crate) async fn survey(url: &str, deadline: Instant) -> Result<Survey, Failu
         forgets_fence: is_mariadb,
         installation: None,
     })
+}
+
+/// Returns the differences after which clients would fail on the standby.
+pub(crate) async fn compare(logins: &[SecretText; 2], deadline: Instant) -> Result<Vec<String>, Failure> {
+    let (mut primary, mut standby) =
+        tokio::try_join!(connect_by(deadline, &logins[0], None), connect_by(deadline, &logins[1], None))?;
+    Ok(harms(harm_of, tokio::join!(describe(&mut primary), describe(&mut standby))))
 }

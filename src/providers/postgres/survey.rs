@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use super::client::conninfo::Address;
 use super::client::{Session, connect};
+use super::replication::description::lasting_harms;
 use crate::sdk::config::SecretText;
 use crate::sdk::failure::Failure;
 use crate::sdk::survey::{Survey, password_from, with_login};
@@ -50,4 +51,15 @@ pub(crate) async fn survey(url: &str, deadline: Instant) -> Result<Survey, Failu
         installation: session.query_all(INSTALLATION, deadline).await.unwrap_or_default().pop(),
         ..Survey::default()
     })
+}
+
+/// Returns the differences after which clients would fail on the standby.
+pub(crate) async fn compare(
+    logins: &[SecretText; 2],
+    is_empty: bool,
+    deadline: Instant,
+) -> Result<Vec<String>, Failure> {
+    let (primary, standby) =
+        tokio::try_join!(connect(&logins[0], None, deadline), connect(&logins[1], None, deadline))?;
+    Ok(lasting_harms(&primary, &standby, is_empty, deadline).await)
 }

@@ -10,7 +10,7 @@ use super::client::{connect, query};
 use super::replication::{Role, fetch_role};
 use crate::sdk::clients::Failure;
 use crate::sdk::config::SecretText;
-use crate::sdk::readiness::description::{Comparison, Description, Difference, Harm, Property};
+use crate::sdk::readiness::description::{Comparison, Description, Difference, Harm, Property, harms};
 use kernel::model::{Aspect, Finding};
 
 /// How the names of the properties begin that are no settings.
@@ -49,6 +49,13 @@ pub(super) async fn compare(
     let (own, other) = tokio::join!(describe(&mut own, deadline), describe(&mut other, deadline));
     // Only findings about permissions count whatever the roles are.
     Comparison { subject, aspect: Aspect::Permitted, harm_of }.findings(Ok(own), Ok(other))
+}
+
+/// Returns the differences after which clients would fail on the second server, whatever its role is now.
+pub(crate) async fn lasting_harms(logins: &[SecretText; 2], deadline: Instant) -> Result<Vec<String>, Failure> {
+    let (mut own, mut other) = tokio::try_join!(connect(&logins[0], deadline), connect(&logins[1], deadline))?;
+    let (own, other) = tokio::join!(describe(&mut own, deadline), describe(&mut other, deadline));
+    Ok(harms(harm_of, (Ok(own), Ok(other))))
 }
 
 async fn open(url: &SecretText, deadline: Instant) -> Result<(MultiplexedConnection, Role), Failure> {

@@ -3,7 +3,7 @@
 pub(crate) mod actions;
 pub mod client;
 pub(crate) mod command_settings;
-mod description;
+pub(crate) mod description;
 mod epoch;
 mod managed;
 mod part;

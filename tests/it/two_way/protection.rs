@@ -57,6 +57,10 @@ async fn login_that_the_standby_lacks_breaks_a_claim_and_refuses_a_switchover() 
     redis::call::<()>(&master, &add_user).await?;
     let claims = expect_claim(&testbed, "The standby is like the primary: broken").await?;
     ensure!(claims.contains("user invoicer is present, and missing there"), "{claims}");
+    let file = testbed.regions.dir().join("new.toml");
+    let init = fleet::process::Failoverd::new(BINARY).args(["init", "--database", &master, "--database", &replica]);
+    let told = init.arg("--config").arg(file).run(TIMEOUT).await?;
+    ensure!(told.stdout.contains("invoicer"), "{told:?}");
     let refused = testbed.command(&["switchover", "shop", "--yes"]).run(TIMEOUT).await?;
     ensure!(!refused.status.success() && refused.stderr.contains("invoicer"), "{refused:?}");
 

@@ -84,7 +84,7 @@ impl DatabaseFiles {
     pub(super) fn check_unused(&self) -> Result<(), Failure> {
         for server in self.servers() {
             let path = self.url_file(&server.region);
-            if self.has_secrets() && fs::read_to_string(&path).is_ok_and(|text| text.trim() != login(server)) {
+            if self.has_secrets() && fs::read_to_string(&path).is_ok_and(|text| text.trim() != server.login()) {
                 return Err(Failure::usage(format!("{} holds another login: move it, or add --force", path.display())));
             }
         }
@@ -97,7 +97,7 @@ impl DatabaseFiles {
             self.share(&create_directory(self.directory.join("secrets"))?)?;
             for server in self.servers() {
                 let path = self.url_file(&server.region);
-                write_private(&path, login(server))?;
+                write_private(&path, server.login())?;
                 self.share(&path)?;
             }
         }
@@ -129,7 +129,7 @@ impl DatabaseFiles {
             fs::rename(tls.join(&file), folder.join(&file)).map_err(|error| file_error(&folder, &error))?;
         }
         fs::copy(tls.join("ca.pem"), folder.join("ca.pem")).map_err(|error| file_error(&folder, &error))?;
-        write_private(&folder.join(format!("{}.url", peer.region)), login(peer))?;
+        write_private(&folder.join(format!("{}.url", peer.region)), peer.login())?;
         let head =
             format!("service = {}\nregion = {}\ndaemons = [\"{DAEMON}\"]\n", quoted(service), quoted(&server.region));
         let tables = tls_table(Path::new(AGENT_DIRECTORY), &name) + &postgres_table(installation, &peer.region);
@@ -161,6 +161,9 @@ impl DatabaseFiles {
         for server in self.servers().into_iter().filter(|server| !server.found.missing_settings.is_empty()) {
             lines.push(format!("Restart {} with: {}", host(server), server.found.missing_settings.join(", ")));
         }
+        for difference in &self.pair.differences {
+            lines.push(format!("Make {} like its primary: {difference}", host(&self.pair.standby)));
+        }
         if self.has_agents() {
             let agents = self.directory.join("agents/REGION");
             lines.push(format!(
@@ -180,10 +183,6 @@ impl DatabaseFiles {
         }
         lines
     }
-}
-
-fn login(server: &Server) -> &str {
-    server.found.secret_url.as_deref().unwrap_or(&server.url)
 }
 
 fn host(server: &Server) -> String {

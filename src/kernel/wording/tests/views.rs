@@ -31,6 +31,7 @@ fn protection_gap_examples() -> String {
         SharesServer { service: &shop, other: &billing },
         MovedUntilFailback { region: Some(to), run, scenario },
         MovedWithoutFailback { region: None, run },
+        LossUnnoticed { region, probe: &"shop-rds-east".into() },
         NobodyCouldDecide { region, shortfall: &"too few vantages would be left for a quorum", silent: &["north-1"] },
         ApplicationFails { region: to },
         Misconfigured {

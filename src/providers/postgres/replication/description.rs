@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use crate::postgres::client::Session;
 use crate::sdk::clients::Failure;
-use crate::sdk::readiness::description::{Description, Difference, Harm, Property};
+use crate::sdk::readiness::description::{Description, Difference, Harm, Property, harms};
 
 /// A standby does not start, or stops replaying, if one of these is lower than on its primary.
 /// <https://www.postgresql.org/docs/current/hot-standby.html#HOT-STANDBY-ADMIN>
@@ -90,6 +90,20 @@ pub(super) fn harm_of(difference: &Difference<'_>) -> Option<Harm> {
         }
         _ => None,
     }
+}
+
+/// Returns the harms that would remain if this server became the primary's standby. An empty one gets its settings and
+/// login rules with the first copy.
+pub(crate) async fn lasting_harms(
+    primary: &Session,
+    other: &Session,
+    is_empty: bool,
+    deadline: Instant,
+) -> Vec<String> {
+    let of_installation = |difference: &Difference<'_>| {
+        harm_of(difference).filter(|harm| [Harm::COLLATION.name, Harm::EXTENSIONS.name].contains(&harm.name))
+    };
+    harms(if is_empty { of_installation } else { harm_of }, describe_pair(primary, other, deadline).await)
 }
 
 /// Returns the extensions that a database uses, and that are not installed on the standby's machine.

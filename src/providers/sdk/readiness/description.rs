@@ -172,6 +172,16 @@ impl Comparison<'_> {
     }
 }
 
+/// Returns a sentence for each kind of harm, for a person who is setting the pair up. Readiness names what is unread.
+pub(crate) fn harms(
+    harm_of: fn(&Difference<'_>) -> Option<Harm>,
+    (primary, standby): (Result<Description, Failure>, Result<Description, Failure>),
+) -> Vec<String> {
+    let findings = Comparison { subject: "", aspect: Aspect::Matches, harm_of }.findings(primary, standby);
+    let harmful = findings.iter().filter(|finding| finding.seen.contains_key(AFFECTS));
+    harmful.map(|finding| finding.verdict.reason().to_owned()).collect()
+}
+
 /// Returns the differences, by name.
 fn differences<'a>(primary: &'a Description, standby: &'a Description) -> Vec<Difference<'a>> {
     let (own, other) = (primary.by_name(), standby.by_name());

@@ -12,6 +12,7 @@ use serde::Deserialize;
 
 use super::server::{AUTO_CONF, Server};
 use crate::postgres::client::{Session, connect};
+use crate::postgres::replication::description::lasting_harms;
 use crate::sdk::action::phases::READ_TIMEOUT;
 use crate::sdk::clients::Failure;
 use crate::sdk::config::SecretText;
@@ -109,12 +110,14 @@ pub(super) async fn inherit(server: &Server, primary: &SecretText) -> Vec<String
         Ok(sessions) => sessions,
         Err(failure) => return vec![format!("The primary's settings were not copied: {failure}")],
     };
+    let harms = lasting_harms(&primary, &own, true, deadline).await;
+    let harms = harms.iter().map(|harm| format!("This server differs: {harm}")).collect();
     let rules = copy_rules(&primary, &own).await;
     let settings = copy_settings(server, &primary, &own).await;
     let settings =
         settings.unwrap_or_else(|failure| vec![format!("The primary's settings were not copied: {failure}")]);
     let rules = rules.unwrap_or_else(|failure| vec![format!("The primary's login rules were not copied: {failure}")]);
-    [settings, rules].concat()
+    [settings, rules, harms].concat()
 }
 
 async fn copy_settings(server: &Server, primary: &Session, own: &Session) -> Result<Vec<String>, Failure> {
