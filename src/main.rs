@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use failoverd::cli::args::{AnyVerb, CliCommand, CommandLine};
 use failoverd::cli::context::load_options;
 use failoverd::cli::exit::{Exit, Failure};
 use failoverd::cli::options::Global;
-use failoverd::daemon::{RunOptions, StartError};
+use failoverd::daemon::{KeptConfig, RunOptions, StartError};
 use failoverd::{cli, config, daemon};
 
 /// Loading a configuration with ten thousand probes briefly takes 100 MB. glibc would retain that memory until the
@@ -28,15 +29,17 @@ fn main() -> ExitCode {
     let cli = CommandLine::from_arguments();
     let is_lasting = matches!(
         cli.verb,
-        AnyVerb::Released(CliCommand::Run { .. } | CliCommand::Witness { .. } | CliCommand::Agent { .. })
+        AnyVerb::Run { .. } | AnyVerb::Released(CliCommand::Witness { .. } | CliCommand::Agent { .. })
     );
     if is_lasting && let Some(exit) = daemon::supervise_as_process_one() {
         let failure = |error| Failure::new(Exit::Failed, "runtime", format!("cannot start as process 1: {error}"));
         return exit.unwrap_or_else(|error| failure(error).report(cli.global.json));
     }
     let result = match &cli.verb {
-        AnyVerb::Released(CliCommand::Run { alert_only }) => run(&cli.global, Mode::Daemon { alert_only: *alert_only }),
-        AnyVerb::Released(CliCommand::Witness { name }) => run(&cli.global, Mode::Witness { name }),
+        AnyVerb::Run { alert_only, keep_config } => {
+            run(&cli.global, Mode::Daemon { alert_only: *alert_only }, keep_config.clone())
+        }
+        AnyVerb::Released(CliCommand::Witness { name }) => run(&cli.global, Mode::Witness { name }, None),
         AnyVerb::Test(args) => cli::test(&cli.global, args),
         AnyVerb::Readiness { args, verbose } => {
             block_on(cli::commands::operate::readiness::show(&cli.global, args, *verbose))
@@ -65,7 +68,7 @@ enum Mode<'a> {
 }
 
 /// Runs the daemon or witness on two worker threads: one for the event loop, one for tasks that must not wait for it.
-fn run(global: &Global, mode: Mode<'_>) -> Result<(), Failure> {
+fn run(global: &Global, mode: Mode<'_>, keep_config: Option<PathBuf>) -> Result<(), Failure> {
     #[cfg(crash_points)]
     if let Ok(name) = std::env::var("FAILOVERD_BREAKS_RULE") {
         kernel::model::sabotage::cause_in_process(&name)
@@ -82,14 +85,14 @@ fn run(global: &Global, mode: Mode<'_>) -> Result<(), Failure> {
             format!("the configuration is invalid, nothing was started\n{rendered}"),
         )
     };
-    let loaded = config::load(&load_opts).map_err(config_error)?;
+    let (loaded, kept) = KeptConfig::load(keep_config, &load_opts).map_err(config_error)?;
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     builder.worker_threads(2);
     let runtime = build_runtime(builder)?;
     let result = match mode {
         Mode::Daemon { alert_only } => {
             let options = RunOptions { load: load_opts, socket: global.socket.clone(), alert_only };
-            runtime.block_on(daemon::run(loaded, options))
+            runtime.block_on(daemon::run_keeping(loaded, options, kept))
         }
         Mode::Witness { name } => runtime.block_on(daemon::run_witness(loaded, load_opts, name)),
     };

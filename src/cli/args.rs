@@ -86,6 +86,15 @@ pub enum AnyVerb {
     /// test fails or a history is wrong, and 2 if a file has errors.
     #[command(after_help = test::EXAMPLE)]
     Test(random::TestOrRandomArgs),
+    /// Run the daemon
+    Run {
+        /// Run in alert-only mode, whatever the configuration says: alert, but never run a plan
+        #[arg(long)]
+        alert_only: bool,
+        /// Keep the last accepted configuration in this file, and start from it, with a page, if the own one is invalid
+        #[arg(long, value_name = "FILE")]
+        keep_config: Option<std::path::PathBuf>,
+    },
     /// Show whether each plan could run, as of the daemon's last check
     Readiness {
         #[command(flatten)]

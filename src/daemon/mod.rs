@@ -38,7 +38,12 @@ pub use error::StartError;
 #[doc(hidden)]
 pub use process_one::supervise_as_process_one;
 #[doc(hidden)]
+pub use reload::kept::KeptConfig;
+pub(crate) use reload::kept::file_with_secret;
+#[doc(hidden)]
 pub use signals::catch_early_signals;
+#[doc(hidden)]
+pub use start::run_keeping;
 pub use start::{RunOptions, run};
 pub use witness::run as run_witness;
 

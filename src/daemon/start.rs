@@ -28,6 +28,7 @@ use super::readiness::announced::AnnouncedFile;
 use super::readiness::monitor::ReadinessMonitor;
 use super::readiness::move_checks::MoveChecks;
 use super::readiness::unproved::UnprovedNotices;
+use super::reload::kept::KeptConfig;
 use super::reload::loader::ConfigLoader;
 use super::reload::reloader::Reloader;
 use super::reload::roles::RoleFollower;
@@ -82,11 +83,20 @@ pub struct RunOptions {
 /// # Errors
 /// Returns a [`StartError`] that names the remedy.
 pub async fn run(loaded: Loaded, options: RunOptions) -> Result<(), StartError> {
-    let log = logging::init(&loaded.file.log)?;
-    run_daemon(loaded, options).await.map_err(|error| error.log_if_structured(&log))
+    run_keeping(loaded, options, KeptConfig::default()).await
 }
 
-async fn run_daemon(loaded: Loaded, options: RunOptions) -> Result<(), StartError> {
+/// Like [`run`], for what [`KeptConfig::load`] has returned.
+///
+/// # Errors
+/// Returns a [`StartError`] that names the remedy.
+#[doc(hidden)]
+pub async fn run_keeping(loaded: Loaded, options: RunOptions, kept: KeptConfig) -> Result<(), StartError> {
+    let log = logging::init(&loaded.file.log)?;
+    run_daemon(loaded, (options, kept)).await.map_err(|error| error.log_if_structured(&log))
+}
+
+async fn run_daemon(loaded: Loaded, (options, kept): (RunOptions, KeptConfig)) -> Result<(), StartError> {
     let stop = CancellationToken::new();
     loaded.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let clients = Arc::new(loaded.file.clients());
@@ -96,7 +106,7 @@ async fn run_daemon(loaded: Loaded, options: RunOptions) -> Result<(), StartErro
     let socket = options.socket.clone().unwrap_or_else(|| loaded.file.daemon.socket.clone());
     let fatal_alert = FatalAlert::for_socket(&socket);
     let (mut event_loop, inputs, _socket) =
-        match set_up(&loaded, options, clients, routes.clone(), reports, &socket, &stop).await {
+        match set_up(&loaded, (options, kept), clients, routes.clone(), reports, &socket, &stop).await {
             Ok(parts) => parts,
             Err(error) => {
                 if error.needs_page() {
@@ -115,6 +125,7 @@ async fn run_daemon(loaded: Loaded, options: RunOptions) -> Result<(), StartErro
     if loaded.settings.probes.is_empty() {
         tracing::warn!("nothing is watched: the configuration has no probe; `failoverd init` writes one");
     }
+    event_loop.loader.finish_start(&mut event_loop.driver)?;
     event_loop.driver.systemd().ready(&summary);
     event_loop.reloader.warm_clients(&event_loop.driver);
     event_loop.reloader.page_clashes(&loaded, &mut event_loop.driver)?;
@@ -128,7 +139,7 @@ async fn run_daemon(loaded: Loaded, options: RunOptions) -> Result<(), StartErro
 
 async fn set_up(
     loaded: &Loaded,
-    options: RunOptions,
+    (options, kept): (RunOptions, KeptConfig),
     clients: Arc<Clients>,
     routes: Vec<Route>,
     report_source: ReportSource,
@@ -164,7 +175,8 @@ async fn set_up(
     if let Some(source) = replayed.illegal {
         return Err(StartError::Replay { path: state_file.display().to_string(), source });
     }
-    let loader = ConfigLoader::new(options.load.clone(), loaded);
+    let caution = kept.caution.clone();
+    let loader = ConfigLoader::new(options.load.clone(), loaded, kept);
     let (roles, moved) = RoleFollower::new(loaded, &replayed.ledger);
     let loaded = moved.as_ref().unwrap_or(loaded);
     let (probes, reports) = early_probes.map_or_else(|| start_probes(loaded), Ok)?;
@@ -174,6 +186,7 @@ async fn set_up(
     let (journal, outbox, authority) = state.split();
     let mut reloader =
         Reloader::start(loaded, options.alert_only, &clients, probes, report_source, &metrics, stop).await?;
+    reloader.set_caution(caution);
     let mut engine = Engine::from_ledger(reloader.engine_settings(loaded), replayed.ledger, replayed.last, clock.now());
     engine.set_action_facts(providers::registry::action_facts(&clients));
     engine.check_planned_moves();

@@ -18,6 +18,10 @@ secrets: []
 # As in a container, for { env = "…" }.
 env: []
 envFrom: []
+# As in a pod and its container.
+podAnnotations: {}
+extraVolumes: []
+extraVolumeMounts: []
 
 # The region of this cluster, as the services name it. Without it, a service that runs here still counts as protected.
 region: ""
@@ -34,8 +38,10 @@ caSecret: ""
 # Run the witness of this name in [witnesses], in place of a daemon. Name its certificate in `secrets` and [vantage_tls].
 witness: ""
 
-# Ports that are reached from outside of the release, such as {console: 9798}. A witness has {votes: 7946} by itself.
+# Ports that are reached from outside of the release, such as {switches: 9465}. A witness has {votes: 7946} by itself.
 ports: {}
+# Ports that stay off that Service, which may be public, such as {console: 9798}. They are on the Service RELEASE-pods.
+internalPorts: {}
 service:
   type: ClusterIP
   annotations: {}

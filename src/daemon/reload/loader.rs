@@ -6,6 +6,7 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 
 use super::config_changes::ConfigFingerprint;
+use super::kept::KeptConfig;
 use super::watcher::watch;
 use crate::config::load::{LoadOptions, Loaded, SourceTexts, load};
 use crate::config::startup_settings::StartupSettings;
@@ -73,6 +74,7 @@ pub(crate) struct Accepted {
 pub(crate) struct ConfigLoader {
     options: LoadOptions,
     active: ConfigFingerprint,
+    kept: KeptConfig,
     startup_settings: StartupSettings,
     /// `daemon.reload_on_change`.
     reload_on_change: bool,
@@ -83,16 +85,27 @@ pub(crate) struct ConfigLoader {
 }
 
 impl ConfigLoader {
-    pub(crate) fn new(options: LoadOptions, active: &Loaded) -> Self {
+    pub(crate) fn new(options: LoadOptions, active: &Loaded, kept: KeptConfig) -> Self {
         Self {
             edits: watch(options.file.clone(), &active.texts),
             options,
+            kept,
             active: ConfigFingerprint::new(active),
             startup_settings: StartupSettings::from_file(&active.file),
             reload_on_change: active.file.daemon.reload_on_change,
             last_rejection: None,
             view: ConfigView::default(),
         }
+    }
+
+    /// Keeps the configuration with which the daemon has started, or reports that it is not that of the files.
+    pub(crate) fn finish_start(&mut self, driver: &mut EngineDriver) -> Result<(), JournalError> {
+        match self.kept.rejection.take() {
+            Some(diagnostics) => self.report_rejection(&diagnostics.into(), driver)?,
+            None => self.kept.store(&self.active.files),
+        }
+        driver.set_config_view(&self.view);
+        Ok(())
     }
 
     pub(crate) fn options(&self) -> &LoadOptions {
@@ -124,7 +137,6 @@ impl ConfigLoader {
     ) -> Result<Result<Accepted, ReloadError>, JournalError> {
         let result = load_config(&self.options).await.and_then(|loaded| self.accept(loaded, driver.engine()));
         if let Err(error) = &result {
-            self.view.refused = Some(RefusedReload { at: driver.now().wall, reason: error.summary() });
             self.report_rejection(error, driver)?;
         }
         driver.set_config_view(&self.view);
@@ -151,20 +163,25 @@ impl ConfigLoader {
         self.edits = watch(self.options.file.clone(), &loaded.texts);
         self.reload_on_change = loaded.file.daemon.reload_on_change;
         self.last_rejection = None;
+        self.kept.store(&loaded.texts);
         Ok(Accepted { loaded, changes, previous })
     }
 
     /// Pages about a rejected configuration, once per reason. The operator may believe that it is active, and the next
     /// start will read it. The reason stays in the log, because it quotes the file.
     fn report_rejection(&mut self, error: &ReloadError, driver: &mut EngineDriver) -> Result<(), JournalError> {
+        self.view.refused = Some(RefusedReload { at: driver.now().wall, reason: error.summary() });
         driver.metrics().config_reload(false);
         error.log();
         if self.last_rejection.replace(error.to_string()) == self.last_rejection {
             return Ok(());
         }
-        driver.raise(AlertCause::ConfigRejected, format!(
-            "{} refused its new configuration and keeps the old one. Correct it before the next restart: the log says why",
-            driver.name()
-        ))
+        driver.raise(
+            AlertCause::ConfigRejected,
+            format!(
+                "{} refused its new configuration and keeps the old one. Correct it: the log says why",
+                driver.name()
+            ),
+        )
     }
 }

@@ -7,6 +7,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::kept::Caution;
 use crate::api::auth::peer::Gate;
 use crate::config::api_load::region_outlooks;
 use crate::config::clashes;
@@ -36,6 +37,8 @@ use providers::sdk::traits::JournalError;
 pub(crate) struct Reloader {
     /// The command line's alert-only flag.
     alert_only: bool,
+    /// What the files take back that were rejected at the start. It lasts until a reload.
+    caution: Caution,
     clients: Arc<Clients>,
     gate: Arc<Gate>,
     switches: Arc<Switches>,
@@ -67,6 +70,7 @@ impl Reloader {
         let file = &loaded.file;
         Ok(Self {
             alert_only,
+            caution: Caution::default(),
             clients: Arc::clone(clients),
             gate: control::build_gate(file),
             switches: health_switches::start(&file.health_switch, metrics, stop).await?,
@@ -95,6 +99,10 @@ impl Reloader {
         Ok(())
     }
 
+    pub(crate) fn set_caution(&mut self, caution: Caution) {
+        self.caution = caution;
+    }
+
     pub(crate) fn probes(&self) -> &ProbeSet {
         &self.probes
     }
@@ -105,6 +113,7 @@ impl Reloader {
 
     /// Applies a validated configuration to the adapters, and then to the engine.
     pub(crate) fn apply(&mut self, loaded: &Loaded, driver: &mut EngineDriver) -> Result<(), JournalError> {
+        self.caution = Caution::default();
         for warning in self.gate.reload(control::access_lists(&loaded.file)) {
             tracing::warn!("{warning}");
         }
@@ -175,6 +184,7 @@ impl Reloader {
         let access = self.console.as_ref().map(|access| Arc::clone(&access.borrow()));
         let access = access.or_else(|| console::build_access(&loaded.file).ok().flatten());
         settings.console_key = access.map(|access| access.key_id.clone());
+        self.caution.apply(&mut settings);
         if self.alert_only {
             // Set it on every scenario, because a runtime mode change cannot make a scenario less cautious.
             settings.mode = Mode::AlertOnly;

@@ -10,7 +10,11 @@ spec:
   # Members have to find each other before any is ready.
   publishNotReadyAddresses: true
   selector: {{ $labels }}
-  ports: [{name: metrics, port: 9464, protocol: TCP}]
+  ports:
+    - {name: metrics, port: 9464, protocol: TCP}
+    {{- range $name, $port := .Values.internalPorts }}
+    - {name: {{ $name }}, port: {{ $port }}, protocol: TCP}
+    {{- end }}
 {{- if $ports }}
 ---
 apiVersion: v1
@@ -38,7 +42,7 @@ spec:
   podSelector: {matchLabels: {{ $labels }}}
   ingress:
     - from: [{podSelector: {matchLabels: {{ $labels }}}}]
-    - ports: [{port: 9464}{{ range $ports }}, {port: {{ . }}}{{ end }}]
+    - ports: [{port: 9464}{{ range merge (dict) $ports .Values.internalPorts }}, {port: {{ . }}}{{ end }}]
 {{- end }}
 {{- if and .Values.serviceMonitor.enabled (.Capabilities.APIVersions.Has "monitoring.coreos.com/v1") }}
 ---

@@ -31,7 +31,7 @@ spec:
   template:
     metadata:
       labels: {{ $labels }}
-      annotations: {prometheus.io/scrape: "true", prometheus.io/port: "9464"}
+      annotations: {{ merge (dict) .Values.podAnnotations (dict "prometheus.io/scrape" "true" "prometheus.io/port" "9464") | toJson }}
     spec:
       serviceAccountName: {{ .Release.Name }}
       enableServiceLinks: false
@@ -89,7 +89,7 @@ spec:
             - {{ toJson . }}
             {{- end }}
           envFrom: {{ toJson .Values.envFrom }}
-          command: [failoverd, {{ with .Values.witness }}witness, {{ quote . }}{{ else }}run{{ end }}]
+          command: [failoverd, {{ with .Values.witness }}witness, {{ quote . }}{{ else }}run, --keep-config=/var/lib/failoverd/accepted.json{{ end }}]
           ports: [{name: metrics, containerPort: 9464, protocol: TCP}]
           startupProbe: {httpGet: {path: /healthz, port: metrics}, periodSeconds: 2, failureThreshold: 150}
           livenessProbe: {httpGet: {path: /healthz, port: metrics}, timeoutSeconds: 5}
@@ -103,6 +103,9 @@ spec:
             {{- end }}
             {{- range $place, $name := .Values.secrets }}
             - {name: secret-{{ $place }}, mountPath: /etc/failoverd-secrets/{{ $name }}, readOnly: true}
+            {{- end }}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
             {{- end }}
         {{- if and $several (not .Values.etcd.endpoints) }}
         - name: etcd
@@ -142,6 +145,9 @@ spec:
         {{- end }}
         {{- range $place, $name := .Values.secrets }}
         - {name: secret-{{ $place }}, secret: {secretName: {{ $name }}, defaultMode: 0440}}
+        {{- end }}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
         {{- end }}
   {{- if not .Values.witness }}
   volumeClaimTemplates:

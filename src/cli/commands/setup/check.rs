@@ -44,6 +44,7 @@ pub fn check(global: &Global, inspect: bool, explain: bool) -> Result<(), Failur
     notes.extend(layout_notes(&loaded));
     notes.extend(unit_notes(&loaded));
     notes.extend(waves_note(settings));
+    notes.extend(secret_note(&loaded));
     let api_load = ApiLoad::predict(&loaded);
     notes.extend(api_notes(&api_load));
     let receivers: Vec<&str> = loaded.file.notify.keys().map(String::as_str).collect();
@@ -127,6 +128,13 @@ fn format_summary(loaded: &Loaded, style: &Style) -> String {
         count(loaded.file.notify.len(), "receiver"),
         sources.join(", "),
     )
+}
+
+fn secret_note(loaded: &Loaded) -> Option<String> {
+    let file = crate::daemon::file_with_secret(&loaded.texts)?.display();
+    Some(format!(
+        "{file} seems to hold a secret, perhaps in a comment, so `run --keep-config` keeps no copy to start from."
+    ))
 }
 
 fn resolver_note(loaded: &Loaded) -> Option<String> {

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use crate::operations::shop::{SOON, Shop, ShopOptions, assert_contains};
+use crate::operations::shop::{SOON, Shop, ShopOptions, assert_contains, stop};
 
 #[tokio::test]
 async fn edit_is_applied_and_truncated_file_is_rejected() -> Result<()> {
@@ -50,4 +50,31 @@ async fn reload_waits_for_its_result_and_status_shows_what_is_not_loaded() -> Re
     let status = shop.run_json(&["status"]).await?;
     assert_eq!(status["config"], serde_json::json!({ "needs_restart": ["[history]"] }));
     Ok(())
+}
+
+#[tokio::test]
+async fn daemon_with_a_bad_file_starts_from_the_last_accepted_one() -> Result<()> {
+    let shop = Shop::open(ShopOptions::default()).await?;
+    let flag = format!("--keep-config={}", shop.dir().join("accepted.json").display());
+    let start = async || shop.wait_until_up(shop.command(&["run", &flag]).start()?).await;
+    let mode = async || anyhow::Ok(shop.run_json(&["status"]).await?["mode"].take());
+    stop(&mut start().await?).await?;
+    let good = std::fs::read_to_string(shop.config())?;
+
+    std::fs::write(shop.config(), format!("{good}\n[broken"))?;
+    assert_contains(&shop.run_failing(2, &["run"]).await?, &["nothing was started"]);
+    let mut daemon = start().await?;
+    shop.wait_for_notice("refused its new configuration").await?;
+    assert_contains(&shop.run_ok(&["status"]).await?, &["RELOAD REFUSED"]);
+    assert_eq!(mode().await?, "approve");
+    std::fs::write(shop.config(), format!("{good}\n[probes.more]\ntcp.address = \"{}\"", shop.metrics()))?;
+    shop.run_ok(&["reload"]).await?;
+    assert_eq!(mode().await?, "auto");
+    stop(&mut daemon).await?;
+
+    std::fs::write(shop.config(), format!("aprovals = 1\n{good}"))?;
+    let _daemon = start().await?;
+    assert!(shop.client()?.status().await?.probe(&"more".into()).is_some(), "the reloaded file was kept");
+    shop.break_api();
+    shop.wait_for_run_end().await.map(drop)
 }
