@@ -176,6 +176,7 @@ impl File {
         let jobs = self.local_state().map(|state| state.with_added_extension("jobs"));
         providers::sdk::clients::Clients::new(&self.limits)
             .with_members(self.members.len())
+            .with_failure_domain(self.daemon.failure_domain.as_deref())
             .with_jobs(jobs.as_deref().map(providers::sdk::host::jobs::Jobs::new))
             .with_local_files(providers::sdk::clients::LocalFiles { stranded, vantage_tls })
             .with_home(providers::sdk::clients::Home { region, capacity })

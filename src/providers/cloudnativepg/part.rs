@@ -26,7 +26,8 @@ pub struct CloudnativepgPart {
     /// URL of the cluster's `-rw` service, for a role with `pg_monitor`. If it has no password, that is read from
     /// `~/.pgpass` or `PGPASSFILE`. `sslrootcert` names the cluster's certificate authority.
     url: SecretText,
-    /// Path of the kubeconfig (default: `$KUBECONFIG`, then `~/.kube/config`).
+    /// Path of the kubeconfig (default: `$KUBECONFIG`, then `~/.kube/config`, then the pod's service account for the
+    /// region that is the daemon's `failure_domain`).
     kubeconfig: Option<PathBuf>,
     /// Context of the region's Kubernetes cluster (default: the name of the region, or the current context if
     /// `kubeconfig` is set).

@@ -46,7 +46,7 @@ impl Clients {
         // later one wins.
         let connect = async {
             let files = fingerprint(cluster)?;
-            let mut config = kubernetes::load_config(cluster).await?;
+            let mut config = kubernetes::load_config(&self.without_own_context(cluster)).await?;
             let token_expiry = self.sign_in_to_eks(&mut config).await?;
             Ok((files, CachedClient { client: kubernetes::build(config).await?, token_expiry }))
         };
@@ -58,6 +58,15 @@ impl Clients {
             (previous, Some(failure)) if previous.is_expired() => Err(failure),
             (cached, _) => Ok(cached.client),
         }
+    }
+
+    /// A region's name is its default context. Without any kubeconfig, that of the daemon's own region can only mean
+    /// the cluster of its pod. No other context may fall back to that, or both regions could be one cluster.
+    fn without_own_context(&self, cluster: &KubernetesCluster) -> KubernetesCluster {
+        let is_own = cluster.kubeconfig.is_none()
+            && cluster.context.as_deref() == self.failure_domain.as_deref()
+            && !kubeconfig_paths(cluster).iter().any(|path| path.exists());
+        KubernetesCluster { context: cluster.context.clone().filter(|_| !is_own), ..cluster.clone() }
     }
 }
 

@@ -17,8 +17,8 @@ pub(crate) struct Login<'a> {
     pub user: &'a str,
 }
 
-/// Looks up the password for `login` in the given file, or else in the user's default file. As in libpq, a file that
-/// others can read is ignored.
+/// Looks up the password for `login` in the given file, or else in the user's default file. A file that everybody can
+/// read is ignored. Unlike in libpq its group may read it, because that is how a pod gets a Secret.
 pub(crate) fn find_password(passfile: Option<&str>, login: Login<'_>) -> Option<String> {
     let default_file = || std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".pgpass"));
     let file = passfile
@@ -30,7 +30,7 @@ pub(crate) fn find_password(passfile: Option<&str>, login: Login<'_>) -> Option<
 
 fn read_private_file(file: &Path) -> Option<String> {
     let metadata = std::fs::metadata(file).ok()?;
-    let is_private = metadata.is_file() && metadata.mode() & 0o077 == 0 && metadata.len() <= MAX_BYTES;
+    let is_private = metadata.is_file() && metadata.mode() & 0o027 == 0 && metadata.len() <= MAX_BYTES;
     is_private.then(|| text_file::read(file).ok()).flatten()
 }
 
@@ -102,7 +102,9 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), "*:*:*:*:secret\n").unwrap();
         let name = file.path().to_str();
-        for (mode, expected) in [(0o600, Some("secret".to_owned())), (0o640, None), (0o604, None)] {
+        for (mode, expected) in
+            [(0o600, Some("secret".to_owned())), (0o440, Some("secret".to_owned())), (0o660, None), (0o604, None)]
+        {
             let mode = std::os::unix::fs::PermissionsExt::from_mode(mode);
             std::fs::set_permissions(file.path(), mode).unwrap();
             assert_eq!(find_password(name, login("h", 5432, "d", "u")), expected);

@@ -82,6 +82,8 @@ pub struct Clients {
     role: Option<AwsRole>,
     /// The number of daemons that share the limits.
     members: u32,
+    /// `daemon.failure_domain`.
+    pub(crate) failure_domain: Option<Arc<str>>,
 }
 
 /// The daemon's own location.
@@ -148,6 +150,7 @@ impl Clients {
         Self {
             shared: Arc::new(shared),
             home: Arc::default(),
+            failure_domain: None,
             local_files: Arc::default(),
             jobs: None,
             role: None,
@@ -170,6 +173,13 @@ impl Clients {
     #[must_use]
     pub fn with_home(self, home: Home) -> Self {
         Self { home: Arc::new(home), ..self }
+    }
+
+    /// Sets the name of the daemon's place.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn with_failure_domain(self, name: Option<&str>) -> Self {
+        Self { failure_domain: name.map(Arc::from), ..self }
     }
 
     /// Sets the files on the daemon's machine.
@@ -236,6 +246,7 @@ impl Clients {
             jobs: self.jobs.clone(),
             role: role.cloned(),
             members: self.members,
+            failure_domain: self.failure_domain.clone(),
         }
     }
 
