@@ -10,7 +10,7 @@ use kernel::model::{
 use kernel::report::readiness::PlanDependency;
 use kernel::report::view::StatusView;
 use providers::registry::touches;
-use providers::sdk::readiness::{ALL_RECORDS_MOVE, SERVICE_RULE};
+use providers::sdk::readiness::{ALL_RECORDS_MOVE, OUTLASTS_DEPLOY, SERVICE_RULE};
 
 use super::inputs::ReadinessConfig;
 use super::summary::StatusSummary;
@@ -126,7 +126,9 @@ pub(super) fn drop_other_rules(config: &ReadinessConfig, plan: &Plan, steps: &mu
     // The health checks of the records then belong to a switch that the daemon sets.
     let has_switch = actions().any(|spec| ["health_switch.set", "arc.routing_control"].contains(&spec.kind.as_str()));
     let has_database = actions().any(|spec| spec.effect == EffectKind::Promote);
-    let applies = |rule: &String| is_of_service && (rule == ALL_RECORDS_MOVE || (has_database && !has_switch));
+    let applies = |rule: &String| {
+        is_of_service && (rule == ALL_RECORDS_MOVE || rule == OUTLASTS_DEPLOY || (has_database && !has_switch))
+    };
     for step in steps {
         let has_twin = plan.step(&step.step).is_some_and(|own| has_step_for_same_name(plan, own));
         if let StepCheck::Found(findings) = &mut step.looked {

@@ -7,9 +7,11 @@ use std::time::{Duration, Instant};
 use super::accepted;
 use super::inputs::ReadinessConfig;
 use crate::sync::lock;
-use kernel::model::{ActionSpec, EffectKind, Plan, PlanName, Readiness, Step, StepCheck, StepReadiness};
+use kernel::model::{
+    ActionSpec, AdjustmentKind, EffectKind, Finding, Plan, PlanName, Readiness, Step, StepCheck, StepReadiness,
+};
 use kernel::report::readiness::is_dispensable;
-use providers::registry::compare_workloads;
+use providers::registry::{check_deploys, compare_workloads};
 use providers::sdk::clients::Clients;
 use providers::sdk::readiness::{AFFECTS, COMPARED, IN_ROLLOUT};
 
@@ -33,11 +35,28 @@ pub(super) async fn compare_releases(
     let Some(opposite) = config.opposites.get(&plan.name).and_then(|name| config.plan(name)) else { return };
     for result in steps {
         let StepCheck::Found(findings) = &mut result.looked else { continue };
-        let specs = opposite.step(&result.step).and_then(growth).zip(plan.step(&result.step).and_then(growth));
-        let Some((active, standby)) = specs else { continue };
-        let compared = compare_workloads(&standby.target, (active, standby), clients, Instant::now() + TIMEOUT).await;
-        findings.extend(compared.into_iter().map(|finding| accepted::apply(finding, &config.table.accepts)));
+        let Some((active, standby)) = opposite.step(&result.step).zip(plan.step(&result.step)) else { continue };
+        let deadline = Instant::now() + TIMEOUT;
+        let releases = async {
+            let Some((active, standby)) = growth(active).zip(growth(standby)) else { return Vec::new() };
+            compare_workloads(&standby.target, (active, standby), clients, deadline).await
+        };
+        let (releases, sizes) = tokio::join!(releases, compare_sizes(active, standby, clients, deadline));
+        let compared = releases.into_iter().chain(sizes.unwrap_or_default());
+        findings.extend(compared.map(|finding| accepted::apply(finding, &config.table.accepts)));
     }
+}
+
+/// Returns `None` unless the steps give a workload the size that it has in an active region.
+async fn compare_sizes(active: &Step, standby: &Step, clients: &Clients, deadline: Instant) -> Option<Vec<Finding>> {
+    let (own, other) = (active.terms.adjustment()?, standby.terms.adjustment()?);
+    let is_active_only = match own.change {
+        AdjustmentKind::Start => true,
+        AdjustmentKind::Grow => false,
+        _ => return None,
+    };
+    let sides = [(active.work.action()?, own.region.as_str()), (standby.work.action()?, other.region.as_str())];
+    Some(check_deploys(sides, is_active_only, clients, deadline).await)
 }
 
 /// For each plan whose sides have been compared, the time from which each harmful difference counts.
@@ -79,7 +98,7 @@ impl RollingChanges {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kernel::model::{Aspect, Finding};
+    use kernel::model::Aspect;
 
     /// Returns whether the difference counts at each of these minutes. Without a minute, the sides are alike.
     fn counts(is_in_rollout: bool, minutes: &[Option<u64>]) -> Vec<bool> {

@@ -6,10 +6,7 @@ use kernel::model::{ActionKind, Aspect, EffectKind, Finding, Plan, PlanReadiness
 use kernel::report::readiness::{LagHistory, is_dispensable};
 use kernel::report::view::{Claim, ClaimState};
 use providers::sdk::readiness::database::Question;
-use providers::sdk::readiness::{AFFECTS, COMPARED, NOT_COMPARED, spares_service};
-
-/// The measurement of a check that passes for lack of evidence. It says what would prove it.
-pub(super) const NOT_PROVED: &str = "not proved";
+use providers::sdk::readiness::{AFFECTS, COMPARED, NOT_COMPARED, NOT_PROVED, spares_service};
 
 /// What the findings of one plan say about one claim.
 #[derive(Clone, Debug, Default)]

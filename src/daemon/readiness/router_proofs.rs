@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tokio::sync::watch;
 
-use super::evidence::NOT_PROVED;
 use crate::sync::lock;
 use kernel::model::{
     ActionSpec, Applied, Aspect, EffectKind, Epoch, Finding, Mode, Observed, Plan, PlanName, PlanReadiness, Readiness,
@@ -21,6 +20,7 @@ use kernel::report::readiness::{combine, is_dispensable};
 use kernel::report::view::StatusView;
 use providers::registry::{StepAction, build};
 use providers::sdk::clients::Clients;
+use providers::sdk::readiness::NOT_PROVED;
 use providers::sdk::traits::{ActionContext, Authority, Denied};
 
 const VALID_FOR: Duration = Duration::from_hours(24);

@@ -21,6 +21,7 @@ use crate::kubernetes::scaling::quantity::json_quantity;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::failure::{WriteFailure, one_line};
+use crate::sdk::readiness::SERVICE_RULE;
 use crate::sdk::rejoin::receipt::{Proof, Receipt};
 use crate::sdk::rejoin::steps::{Comparison, OldData, Replacement, replace};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
@@ -137,7 +138,9 @@ pub(super) async fn check(
         ));
     }
     // Every manifest has `instances`, so whatever would set that back would also create the Cluster again.
-    match handle.check_revert(context, state, "instances").await {
+    // A deploy waits for a person.
+    let revert = handle.check_revert(context, state, "instances").await;
+    match revert.filter(|finding| !finding.seen.contains_key(SERVICE_RULE)) {
         Some(finding) if !matches!(finding.verdict, Readiness::Ready) => Err(state.refusal(&format!(
             "has to be cloned anew, but {} would create it again as it was; suspend that, or clone it through it",
             finding.subject

@@ -28,7 +28,7 @@ pub use self::{
     probe_config::{ProbeConfig, probe_kinds},
     receiver::{Receiver, receiver_kinds},
     step_action::StepAction,
-    workloads::compare_workloads,
+    workloads::{check_deploys, compare_workloads},
 };
 #[doc(hidden)]
 pub use builder::record_ttl;

@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use crate::ActionConfig;
 use crate::kubernetes::KubernetesAction;
+use crate::kubernetes::gitops::deploys::{Side, check_last_deploy};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::readiness::description::{Comparison, Description, Harm};
 use kernel::model::{ActionSpec, Aspect, Finding};
@@ -23,6 +24,24 @@ pub async fn compare_workloads(
         return Vec::new();
     };
     Comparison { subject, aspect: Aspect::Matches, harm_of: |_| Some(Harm::RELEASE) }.findings(own, other)
+}
+
+/// Reports a workload whose move a deploy has undone. Each side is a step that grows it, with the region of that step.
+#[doc(hidden)]
+pub async fn check_deploys(
+    sides: [(&ActionSpec, &str); 2],
+    is_active_only: bool,
+    clients: &Clients,
+    deadline: Instant,
+) -> Vec<Finding> {
+    let [Ok(ActionConfig::Kubernetes(active)), Ok(ActionConfig::Kubernetes(standby))] =
+        sides.map(|(spec, _)| ActionConfig::from_spec(spec))
+    else {
+        return Vec::new();
+    };
+    let clients = Arc::new(clients.acting_as(sides[0].0.role.as_deref()));
+    let sides = (Side { region: sides[0].1, action: &active }, Side { region: sides[1].1, action: &standby });
+    check_last_deploy(sides, is_active_only, &clients, deadline).await
 }
 
 async fn describe(spec: &ActionSpec, clients: &Clients, deadline: Instant) -> Option<Result<Description, Failure>> {

@@ -62,7 +62,7 @@ impl Authority for FakeAuthority {
 /// An action under test, with the context that it is called in.
 pub struct ActionUnderTest {
     action: Box<dyn AnyAction>,
-    spec: ActionSpec,
+    pub spec: ActionSpec,
     clients: Arc<Clients>,
     /// The `route` probe of the step, if it routes traffic.
     route_probe: Option<Box<dyn providers::sdk::traits::AnyProbe>>,

@@ -2,9 +2,11 @@
 //! run; their objects follow their documentation.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use anyhow::{Result, ensure};
 use kernel::model::Aspect;
+use providers::registry::check_deploys;
 use serde_json::{Value, json};
 
 use super::{check_finding, evaluate_readiness, get_finding};
@@ -118,5 +120,46 @@ async fn check_gitops_controller(
         );
         check_finding(&evaluate_readiness(&fence, "", &clients).await?, Aspect::Serves, kind, verdict, "")?;
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn deploy_that_undoes_a_move_is_reported_with_its_remedy() -> Result<()> {
+    let kube = Kube::real().await?;
+    let deploy = async |name: &str, replicas: i32| {
+        let manifest = serde_json::to_string(&deployment(name, replicas))?;
+        kubectl_with(&kube, "-n shop apply --validate=false -f -", &manifest).await
+    };
+    let scale = |name: &str, replicas: i32| {
+        kube_action(
+            &kube,
+            "scale",
+            json!({ "deployment": format!("shop/{name}"), "replicas": replicas, "exact": true }),
+        )
+    };
+    kube.create_deployment("shop", "api", 1).await?;
+    // Git has the sizes from before the move from `old` to `new`.
+    for (name, in_git, moved) in [("old", 3, 0), ("new", 0, 3)] {
+        deploy(name, in_git).await?;
+        expect_accepted(scale(name, moved).apply().await)?;
+    }
+    let (active, standby, clients) = (scale("new", 3), scale("old", 3), clients());
+    let reasons = async || {
+        let sides = [(&active.spec, "west"), (&standby.spec, "east")];
+        let findings = check_deploys(sides, true, &clients, Instant::now() + WAIT_TIMEOUT).await;
+        findings.iter().map(|finding| finding.verdict.reason().to_owned()).collect::<Vec<_>>().join("\n")
+    };
+    assert_eq!(reasons().await, "");
+    deploy("old", 3).await?;
+    deploy("new", 0).await?;
+    let found = reasons().await;
+    for remedy in ["scale deployment/new --replicas=3", "scale deployment/old --replicas=0"] {
+        ensure!(found.contains(remedy), "{found}");
+    }
+    // What a person sets by hand is meant.
+    kubectl(&kube, "-n shop scale deployment/new --replicas=1").await?;
+    kubectl(&kube, "-n shop scale deployment/new --replicas=0").await?;
+    kubectl(&kube, "-n shop scale deployment/old --replicas=0").await?;
+    assert_eq!(reasons().await, "");
     Ok(())
 }

@@ -15,7 +15,7 @@ use tokio::sync::Mutex;
 use super::manifests;
 use super::manifests::Manifest;
 use crate::kubernetes::KubernetesApply;
-use crate::kubernetes::api::cluster::Cluster;
+use crate::kubernetes::api::cluster::{Cluster, FIELD_MANAGER};
 use crate::kubernetes::api::conflict_retry::Versioned;
 use crate::kubernetes::api::markers;
 use crate::kubernetes::api::markers::{EPOCH, Progress, RUN};
@@ -24,9 +24,6 @@ use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, as_verified, call_
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
-
-/// The field manager for server-side apply.
-const FIELD_MANAGER: &str = "failoverd";
 
 /// Maximum number of objects that are compared concurrently.
 const MAX_CONCURRENT_DIFFS: usize = 8;

@@ -54,6 +54,9 @@ impl Suspend {
         } else {
             patch["spec"]["suspend"] = json!(suspended);
         }
+        if self.kind == Controller::CRON_JOB {
+            patch["metadata"]["annotations"][markers::SIZE] = json!(if suspended { "0" } else { "1" });
+        }
         self.cluster.patch_object(context, &resource, &self.object_ref, &Patch::Merge(patch), deadline).await?;
         Ok(Applied::Accepted { evidence: self.describe(suspended) })
     }

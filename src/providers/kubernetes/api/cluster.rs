@@ -20,6 +20,9 @@ use crate::sdk::config::KubernetesCluster;
 use crate::sdk::failure::{WriteFailure, one_line};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, partial};
 
+/// The name under which the API server records the fields that failoverd writes.
+pub(crate) const FIELD_MANAGER: &str = "failoverd";
+
 /// Number of objects per page of a list request.
 const PAGE_SIZE: u32 = 500;
 
@@ -205,7 +208,8 @@ impl Cluster {
         patch: &Patch<Value>,
         deadline: Instant,
     ) -> ActionResult<DynamicObject> {
-        self.patch_with(context, kind, object_ref, &PatchParams::default(), patch, deadline).await
+        let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
+        self.patch_with(context, kind, object_ref, &params, patch, deadline).await
     }
 
     /// Patches an object with arbitrary parameters, such as a field manager.

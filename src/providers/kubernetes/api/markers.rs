@@ -16,6 +16,9 @@ pub const EPOCH: &str = "failoverd/epoch";
 /// The annotation that holds the run that last wrote.
 pub const RUN: &str = "failoverd/run";
 
+/// The annotation that holds the replicas that failoverd last set. For a CronJob it is 1, or 0 for a suspension.
+pub(crate) const SIZE: &str = "failoverd/size";
+
 /// Returns the epoch that last wrote an object, or 0 if none did.
 ///
 /// # Errors

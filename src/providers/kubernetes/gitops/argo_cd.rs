@@ -17,18 +17,18 @@ use kernel::model::{Aspect, Finding};
 /// Predicts what an Application does when this field of the object's `spec` differs from Git.
 pub(crate) fn drift(application: &DynamicObject, object: &DynamicObject, field: &str) -> Drift {
     let automated = value_at(application, "/spec/syncPolicy/automated");
-    if automated["selfHeal"] != true || automated["enabled"] == false {
-        return Drift::Kept;
-    }
+    let heals = automated["selfHeal"] == true && automated["enabled"] != false;
     let mut rules = items(value_at(application, "/spec/ignoreDifferences")).iter();
     if !rules.any(|rule| selects(rule, object) && ignores(rule, &["spec", field])) {
-        return Drift::Reverted;
+        return if heals { Drift::Reverted } else { Drift::RevertedByNextDeploy };
     }
     let options = items(value_at(application, "/spec/syncPolicy/syncOptions"));
     if options.iter().any(|option| option == "RespectIgnoreDifferences=true") {
         Drift::Kept
-    } else {
+    } else if heals {
         Drift::RevertedByNextSync
+    } else {
+        Drift::RevertedByNextDeploy
     }
 }
 
@@ -123,6 +123,12 @@ mod tests {
             assert_eq!(predict(&["RespectIgnoreDifferences=true"]), expected, "{change}");
             assert_eq!(predict(&[]) == Drift::RevertedByNextSync, expected == Drift::Kept, "{change}");
         }
+    }
+
+    #[test]
+    fn sync_without_self_heal_reverts_at_the_next_deploy() {
+        let application = with_spec(json!({ "syncPolicy": { "automated": {} } }));
+        assert_eq!(drift(&application, &deployment(), "replicas"), Drift::RevertedByNextDeploy);
     }
 
     #[test]

@@ -10,6 +10,8 @@ pub(crate) enum Drift {
     Kept,
     /// The difference triggers no sync, but a sync for any other reason overwrites it.
     RevertedByNextSync,
+    /// Nothing corrects it by itself, and no rule keeps the next deploy from overwriting it.
+    RevertedByNextDeploy,
     Reverted,
 }
 

@@ -29,10 +29,15 @@ pub(crate) fn helm_drift(release: &DynamicObject, object: &DynamicObject, field:
         selects(&rule["target"], object)
             && items(&rule["paths"]).iter().filter_map(Value::as_str).any(|path| covers(path, &["spec", field]))
     };
-    let is_kept = value_at(release, "/spec/driftDetection/mode") != "enabled"
-        || has_label_or_annotation(object, "helm.toolkit.fluxcd.io/driftDetection", "disabled")
-        || items(value_at(release, "/spec/driftDetection/ignore")).iter().any(is_ignored);
-    if is_kept { Drift::Kept } else { Drift::Reverted }
+    if has_label_or_annotation(object, "helm.toolkit.fluxcd.io/driftDetection", "disabled")
+        || items(value_at(release, "/spec/driftDetection/ignore")).iter().any(is_ignored)
+    {
+        Drift::Kept
+    } else if value_at(release, "/spec/driftDetection/mode") == "enabled" {
+        Drift::Reverted
+    } else {
+        Drift::RevertedByNextDeploy
+    }
 }
 
 /// True if the target selects the object. Its values are regular expressions, and a missing one matches everything.

@@ -9,6 +9,7 @@ use kube::api::DynamicObject;
 use kube::core::ApiResource;
 use serde_json::Value;
 
+use super::deploys::check_next_deploy;
 use super::drift::{Drift, SKIP_RECONCILE};
 use super::{argo_cd, flux};
 use crate::kubernetes::api::cluster::Cluster;
@@ -17,6 +18,7 @@ use crate::kubernetes::api::object::{ObjectRef, value_at};
 use crate::kubernetes::pods::controller;
 use crate::kubernetes::settings::Controller;
 use crate::sdk::clients::{Failure, FailureKind};
+use crate::sdk::readiness::{OUTLASTS_DEPLOY, SERVICE_RULE, acceptable_finding};
 use kernel::model::{Aspect, Finding};
 
 pub(crate) async fn fetch_reconciler(
@@ -109,9 +111,9 @@ pub(crate) async fn check_revert(
             format!("it owns {subject_field} and may set it back: change the {kind} instead, with `kubernetes.apply`");
         return Some(Finding::unknown(format!("{kind} {name}"), Aspect::Serves, reason));
     }
+    let Some((kind, mut object_ref)) = reconciler_of(object) else { return check_next_deploy(object, fields) };
     let fields: Vec<&str> = fields.iter().copied().filter(|field| is_in_git(object, field)).collect();
     let first = *fields.first()?;
-    let (kind, mut object_ref) = reconciler_of(object)?;
     let subject = kind.describe(&object_ref.to_string());
     object_ref.namespace.get_or_insert_with(|| "argocd".to_owned());
     let fix = format!("put `kubernetes.suspend = {{ {} = \"{object_ref}\" }}` before this step", kind.key);
@@ -139,6 +141,12 @@ pub(crate) async fn check_revert(
                 "its next sync would set {subject_field} back: add the sync option `RespectIgnoreDifferences=true`, or {fix}"
             );
             Finding::unknown(subject, Aspect::Serves, reason)
+        }
+        Drift::RevertedByNextDeploy => {
+            let reason =
+                format!("its next deploy would set {subject_field} back: take `spec.{field}` out of Git, or ignore it");
+            let accept_as = format!("{}:deployed", ObjectRef::from_object(object));
+            acceptable_finding(subject, Aspect::Serves, &accept_as, reason).with(SERVICE_RULE, OUTLASTS_DEPLOY)
         }
         Drift::Reverted => {
             Finding::not_ready(subject, Aspect::Serves, format!("it would set {subject_field} back: {fix}"))

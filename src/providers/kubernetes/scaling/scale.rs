@@ -187,7 +187,7 @@ impl Scale {
         deadline: Instant,
     ) -> ActionResult<Applied> {
         let ScaleTarget { cluster, kind, object_ref, .. } = &self.target;
-        let metadata = markers::patch_metadata(context, &state.object, &[])?;
+        let metadata = markers::patch_metadata(context, &state.object, &[(markers::SIZE, &replicas.to_string())])?;
         let patch = Patch::Merge(serde_json::json!({ "metadata": metadata, "spec": { "replicas": replicas } }));
         let updated = cluster.patch_object(context, kind, object_ref, &patch, deadline).await?;
         let version = updated.metadata.resource_version.unwrap_or_default();

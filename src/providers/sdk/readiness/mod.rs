@@ -31,6 +31,9 @@ pub const COMPARED: &str = "compared";
 /// The measurement that says what a comparison could not read.
 #[doc(hidden)]
 pub const NOT_COMPARED: &str = "not compared with the primary";
+/// The measurement of a check that passes for lack of evidence. It says what would prove it.
+#[doc(hidden)]
+pub const NOT_PROVED: &str = "not proved";
 /// The fact of a difference after which clients would fail. A rolling change may cause one for a while.
 #[doc(hidden)]
 pub const AFFECTS: &str = "affects";
@@ -48,6 +51,10 @@ pub const ALL_RECORDS_MOVE: &str = "every address record of a name moves";
 /// The value of [`SERVICE_RULE`] for records between which the provider chooses by itself.
 #[doc(hidden)]
 pub const ONLY_DAEMON_MOVES: &str = "only failoverd moves the name of a database's clients";
+
+/// The value of [`SERVICE_RULE`] for a field that a deploy would set back.
+#[doc(hidden)]
+pub const OUTLASTS_DEPLOY: &str = "a move outlasts the next deploy";
 
 /// The fact of a finding that names a customer-managed KMS key, on which the step needs its key permissions.
 #[doc(hidden)]

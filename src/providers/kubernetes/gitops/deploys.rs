@@ -1,0 +1,169 @@
+//! Finds the deploy tool that owns a field, and the workloads whose move a deploy has undone.
+//! <https://kubernetes.io/docs/reference/using-api/server-side-apply/#field-management>
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use kube::ResourceExt as _;
+use kube::api::DynamicObject;
+
+use super::reconciler::{fetch_reconciler, is_suspended};
+use crate::kubernetes::KubernetesAction;
+use crate::kubernetes::api::cluster::Cluster;
+use crate::kubernetes::api::markers::{SIZE, annotation};
+use crate::kubernetes::api::object::{ObjectRef, value_at};
+use crate::sdk::clients::Clients;
+use crate::sdk::config::KubernetesCluster;
+use crate::sdk::readiness::{COMPARED, NOT_PROVED, OUTLASTS_DEPLOY, SERVICE_RULE, acceptable_finding};
+use kernel::model::{Aspect, Finding};
+
+/// A tool that writes what Git says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Tool {
+    Kubectl,
+    /// Up to version 3, Helm also owns the defaults of what it has created, so the field may not be in the chart.
+    Helm {
+        is_in_chart: bool,
+    },
+    ArgoCd,
+    Flux,
+}
+
+impl Tool {
+    /// Returns the tool that owns a field of `spec`. An autoscaler is none, and neither is `kubectl scale`.
+    fn owning(object: &DynamicObject, field: &str) -> Option<Self> {
+        object.managed_fields().iter().find_map(|entry| {
+            entry.fields_v1.as_ref()?.0["f:spec"].get(format!("f:{field}"))?;
+            let is_applied = entry.operation.as_deref() == Some("Apply");
+            match entry.manager.as_deref()? {
+                "kubectl-client-side-apply" => Some(Self::Kubectl),
+                "kubectl" if is_applied => Some(Self::Kubectl),
+                "helm" => Some(Self::Helm { is_in_chart: is_applied }),
+                "helm-controller" | "kustomize-controller" => Some(Self::Flux),
+                manager => manager.starts_with("argocd").then_some(Self::ArgoCd),
+            }
+        })
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Kubectl => "kubectl apply",
+            Self::Helm { .. } => "Helm",
+            Self::ArgoCd => "Argo CD",
+            Self::Flux => "Flux",
+        }
+    }
+}
+
+/// Says that the next deploy would set a field back, of an object that no controller reconciles.
+pub(super) fn check_next_deploy(object: &DynamicObject, fields: &[&str]) -> Option<Finding> {
+    let (tool, field) = fields.iter().find_map(|field| Some((Tool::owning(object, field)?, field)))?;
+    let finding = Finding::ready(format!("deploys of {}", ObjectRef::from_object(object)), Aspect::Serves);
+    let (name, text) = match tool {
+        Tool::Helm { is_in_chart: true } => {
+            (NOT_PROVED, format!("Helm would fail to upgrade it after a move: take `spec.{field}` out of the chart"))
+        }
+        _ => ("remark", format!("{} may undo a move: keep `spec.{field}` out of the manifest", tool.name())),
+    };
+    Some(finding.with_measurement(name, text).with(SERVICE_RULE, OUTLASTS_DEPLOY))
+}
+
+/// A workload in one region. The size of a CronJob is 1, or 0 while it is suspended.
+struct Workload {
+    cluster: KubernetesCluster,
+    object: DynamicObject,
+    kind: String,
+    size: i64,
+}
+
+/// A size that failoverd had set, and that a deploy has replaced.
+struct Overwritten {
+    size: i64,
+    by: Tool,
+}
+
+impl Workload {
+    /// Returns `None` if it cannot be read, which the check of its step reports.
+    async fn fetch(action: &KubernetesAction, clients: &Arc<Clients>, deadline: Instant) -> Option<Self> {
+        let open = |cluster: KubernetesCluster| Cluster::new(cluster, Arc::clone(clients));
+        let (cluster, kind, size, object) = match action {
+            KubernetesAction::Scale(params) => {
+                let (kind, name) = params.workload();
+                let object = open(params.cluster()).get(&kind, &name.parse().ok()?, deadline).await.ok()?;
+                (params.cluster(), kind, value_at(&object, "/spec/replicas").as_i64()?, object)
+            }
+            KubernetesAction::Resume(params) => {
+                let (kind, name) = params.object();
+                let (kind, object) =
+                    fetch_reconciler(&open(params.cluster()), kind, &name.parse().ok()?, deadline).await.ok()?;
+                (params.cluster(), kind, i64::from(!is_suspended(&object)), object)
+            }
+            _ => return None,
+        };
+        Some(Self { cluster, object, kind: kind.kind.to_lowercase(), size })
+    }
+
+    fn field(&self) -> &'static str {
+        if self.kind == "cronjob" { "suspend" } else { "replicas" }
+    }
+
+    fn overwritten(&self) -> Option<Overwritten> {
+        let size = annotation(&self.object.metadata, SIZE)?.parse().ok().filter(|size| *size != self.size)?;
+        Some(Overwritten { size, by: Tool::owning(&self.object, self.field())? })
+    }
+
+    fn finding(&self, region: &str, problem: &str, Overwritten { size, by }: &Overwritten) -> Finding {
+        let Self { kind, object, .. } = self;
+        let (object_ref, field) = (ObjectRef::from_object(object), self.field());
+        let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
+        let context = self.cluster.context.as_ref().map(|name| format!(" --context {name}")).unwrap_or_default();
+        let change = match field {
+            "replicas" => format!("scale {kind}/{name} --replicas={size}"),
+            _ => format!("patch {kind}/{name} -p '{{\"spec\":{{\"suspend\":{}}}}}'", *size == 0),
+        };
+        let reason = format!(
+            "{} has {problem}: `kubectl{context} -n {namespace} {change}`, and take `spec.{field}` out of Git",
+            by.name()
+        );
+        let (subject, accept_as) = (format!("{kind} {object_ref} in {region}"), format!("{object_ref}:deployed"));
+        acceptable_finding(subject, Aspect::Matches, &accept_as, reason).with_measurement(COMPARED, "its size")
+    }
+}
+
+/// The step that starts or grows a workload in one region.
+pub(crate) struct Side<'a> {
+    pub(crate) region: &'a str,
+    pub(crate) action: &'a KubernetesAction,
+}
+
+/// Reports a workload to which a deploy has given the size of the other role. It is not set right: the tool owns it.
+pub(crate) async fn check_last_deploy(
+    (active, standby): (Side<'_>, Side<'_>),
+    is_active_only: bool,
+    clients: &Arc<Clients>,
+    deadline: Instant,
+) -> Vec<Finding> {
+    let own = Workload::fetch(active.action, clients, deadline).await;
+    let reduced = own.and_then(|own| Some((own.overwritten().filter(|before| own.size < before.size)?, own)));
+    let other = if is_active_only || reduced.is_some() {
+        Workload::fetch(standby.action, clients, deadline).await
+    } else {
+        None
+    };
+    let mut findings = Vec::new();
+    match reduced {
+        Some((before, own)) if own.size == 0 => {
+            findings.push(own.finding(active.region, "stopped it where the service runs", &before));
+        }
+        Some((before, own)) if other.as_ref().is_some_and(|other| own.size <= other.size) && !is_active_only => {
+            findings.push(own.finding(active.region, "set it back to the size of a standby", &before));
+        }
+        _ => {}
+    }
+    if let Some(other) = other.filter(|_| is_active_only)
+        && let Some(before) = other.overwritten().filter(|before| before.size == 0)
+    {
+        findings.push(other.finding(standby.region, "started it in a standby", &before));
+    }
+    findings
+}
