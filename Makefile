@@ -22,6 +22,8 @@ endif
 
 # `--all-targets` leaves out the tests on servers, even beside `--test it`. The others keep the second core busy.
 WITH_SERVER_TESTS := --test '*' --examples --bench daemon
+# Under `sudo make`, the daemons of the tests would record that person beside root.
+unexport SUDO_UID
 # rustc's allocator then causes a third of the page faults.
 HUGE_PAGES := MALLOC_CONF=thp:always
 TARGET := $(or $(CARGO_TARGET_DIR),target)

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::{Stream, StreamExt};
 use serde::de::DeserializeOwned;
 
+use super::auth::peer::SUDO_HEADER;
 use super::handle::Reloaded;
 use super::routes::RELOAD_TIMEOUT;
 use kernel::model::response::saved_copy::SavedCopy;
@@ -97,8 +98,11 @@ impl Client {
     /// # Errors
     /// Returns [`ClientError::Broken`] if the HTTP client cannot be built.
     pub fn new(socket: &Path) -> Result<Self, ClientError> {
+        let sudo_uid = std::env::var("SUDO_UID").ok().and_then(|uid| uid.parse::<u32>().ok());
+        let sudo_header = sudo_uid.map(|uid| (reqwest::header::HeaderName::from_static(SUDO_HEADER), uid.into()));
         let http = reqwest::Client::builder()
             .unix_socket(socket)
+            .default_headers(sudo_header.into_iter().collect())
             // Neither proxies nor system certificates apply here, and `failoverd abort` must work on a host without
             // system certificates.
             .no_proxy()

@@ -17,6 +17,7 @@ use serde::Deserialize;
 
 use super::auth::caller::{Caller, Identity, is_program_token};
 use super::auth::commands;
+use super::auth::peer::SUDO_HEADER;
 use super::auth::peer::{Gate, Peer, Role};
 use super::error::{ApiError, ensure_json, is_json};
 use super::handle::{Handle, Reloaded};
@@ -381,18 +382,26 @@ async fn command(
     Extension(caller): Extension<Caller>,
     request: Request,
 ) -> Result<Json<Answer>, ApiError> {
+    let sudo_uid = request.headers().get(SUDO_HEADER).and_then(|value| value.to_str().ok()?.parse().ok());
     let body = read_body(request).await?;
     let mut command: OperatorCommand = serde_json::from_slice(&body)
         .map_err(|error| ApiError::new(StatusCode::BAD_REQUEST, "bad_request", format!("not a command: {error}")))?;
     let name = command.name();
     // The audit log records the request verbatim.
     let operation = serde_json::to_string(&command).unwrap_or_else(|_| name.to_owned());
-    let identity = api
+    let mut identity = api
         .authorize(&caller, command.rule().least, &operation)
         .inspect_err(|_| api.metrics.command(name, "forbidden"))?;
     if let Err(reason) = commands::admit(&api.gate, &caller, &identity, &mut command) {
         api.metrics.command(name, "forbidden");
         return Err(api.deny_remote(identity.by, &operation, reason.to_string()));
+    }
+    // A token of root names its person itself.
+    if let (Caller::Local(peer), Some(uid)) = (caller, sudo_uid)
+        && !matches!(command, OperatorCommand::TokenCreate { .. })
+        && let Some(name) = api.gate.name_with_sudo(peer, uid)
+    {
+        identity.by = name;
     }
     submit_command(api.handle, api.metrics, identity, command).await.map(Json).map_err(ApiError::from)
 }

@@ -8,7 +8,7 @@ use super::accounts::{Accounts, Stamp};
 use crate::sync::lock;
 use kernel::Command;
 use kernel::event::permissions::rule_for;
-use kernel::model::access::{display_name, is_listed, is_remote, is_same_name, remote_entry, user_name};
+use kernel::model::access::{SUDO_BY, display_name, is_listed, is_remote, is_same_name, remote_entry, user_name};
 
 pub use kernel::model::access::Role;
 
@@ -16,6 +16,9 @@ pub use kernel::model::access::Role;
 pub fn required_role(command: &Command) -> Role {
     rule_for(command).least
 }
+
+/// The header in which a command on the socket carries `SUDO_UID`.
+pub(crate) const SUDO_HEADER: &str = "failoverd-sudo-uid";
 
 /// The credentials of the process at the other end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -229,6 +232,13 @@ impl Gate {
             (None, false) => format!("uid {}", peer.uid),
             (None, true) => format!("uid {} (group {})", peer.uid, peer.gid),
         }
+    }
+
+    /// Returns the name of a root who says that it is this user with sudo. Nobody else is believed, and it grants nothing.
+    pub(crate) fn name_with_sudo(&self, peer: Peer, sudo_uid: u32) -> Option<String> {
+        let name = self.name(peer);
+        let root = name.strip_suffix(')').filter(|_| peer.uid == 0 && sudo_uid != 0)?;
+        Some(format!("{root}{SUDO_BY}{})", self.canonical_name(&sudo_uid.to_string())))
     }
 
     /// Returns all current approvers, by name or as `group N`.

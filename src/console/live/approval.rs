@@ -8,7 +8,7 @@ use super::elements::{Line, Tone, format_names, format_services};
 use super::figures;
 use super::fleet::Service;
 use super::inputs::Inputs;
-use kernel::model::access::{is_program, is_same_person, user_name};
+use kernel::model::access::{is_program, is_same_person, person_name};
 use kernel::model::time_format::{describe_acceptance, format_whole_seconds};
 use kernel::model::{EventName, HumanDuration, IncidentId, RequestVersion, ServiceName, Severity, WallTime};
 use kernel::report::request_text::{describe_impacts, describe_irreversible};
@@ -181,7 +181,7 @@ pub(super) fn no_question_reason(cx: &Inputs<'_>) -> String {
 
 fn format_deadline(cx: &Inputs<'_>, request: &RequestView, asked: &[&RequestedService]) -> String {
     if let Some(by) = &request.denied_by {
-        return format!("{} denied it. Nothing is done without an approval.", user_name(by));
+        return format!("{} denied it. Nothing is done without an approval.", person_name(by));
     }
     let Some(at) = request.until else { return "Nothing is done without an answer.".into() };
     let acting = service_names(asked.iter().copied().filter(|asked| asked.acts_unanswered));
@@ -253,7 +253,7 @@ fn notes(cx: &Inputs<'_>, request: &RequestView, asked: &[&RequestedService], ot
     }
     let guarded: Vec<&RequestedService> = asked.iter().copied().filter(|asked| asked.needed > 1).collect();
     if let Some(needed) = guarded.iter().map(|asked| asked.needed).max() {
-        let given: BTreeSet<&str> = guarded.iter().flat_map(|asked| &asked.given).map(|by| user_name(by)).collect();
+        let given: BTreeSet<&str> = guarded.iter().flat_map(|asked| &asked.given).map(|by| person_name(by)).collect();
         let given = if given.is_empty() { "nobody".into() } else { Vec::from_iter(given).join(", ") };
         let scope = match guarded.len() < asked.len() {
             true => format!(" for {}", format_names(&service_names(guarded.iter().copied()))),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use super::elements::{Line, Link, MAX_BATCH, Tone, common_value, fingerprint, merge_alike, truncate_lines};
 use super::fleet::{Service, State};
 use super::inputs::{Inputs, incident_subject};
-use kernel::model::access::{is_same_person, user_name};
+use kernel::model::access::{is_same_person, person_name};
 use kernel::model::time_format::format_deadline;
 use kernel::model::{Decision, EventName, HoldReason, IncidentId, Readiness};
 use kernel::report::view::{EscalationView, GuardView, IncidentView};
@@ -54,7 +54,7 @@ pub(super) fn people(cx: &Inputs<'_>) -> Vec<Line> {
         let answered_by =
             if is_answered { own.first().and_then(|escalation| escalation.answered_by.as_ref()) } else { None };
         let by = event.acknowledged_by.or(answered_by);
-        let owner = by.map_or("not acknowledged".into(), |by| format!("{} has it", user_name(by)));
+        let owner = by.map_or("not acknowledged".into(), |by| format!("{} has it", person_name(by)));
         let mut text = format!("{}: {owner}.", event.subject);
         if let Some((next, at)) = own.iter().filter_map(|escalation| escalation.next.as_ref()).min_by_key(|(_, at)| *at)
         {
@@ -94,7 +94,7 @@ pub(super) fn orders(cx: &Inputs<'_>) -> Vec<Line> {
     };
     let line = |order: &OpenOrder| {
         let OpenOrder { service, command, command_line, approved_by, required } = order;
-        let names: Vec<_> = approved_by.iter().map(|by| user_name(by)).collect();
+        let names: Vec<_> = approved_by.iter().map(|by| person_name(by)).collect();
         let text = format!("`{command_line}` needs {required} approvers. So far: {}.", names.join(", "));
         // A signed link answers only the request of its outage.
         if cx.viewer.link.is_some() {

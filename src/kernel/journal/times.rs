@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::journal::failover_window::{FailoverGroup, FailoverWindow};
 use crate::journal::state::index::MAX_RECENT_RUNS;
 use crate::journal::state::ledger::Ledger;
-use crate::model::access::user_name;
+use crate::model::access::person_name;
 use crate::model::{IncidentId, JournalEntry, MonoTime, Now, RunId, ServiceName, StepName, WallTime, Work};
 
 /// An event's age at a monotonic instant.
@@ -97,7 +97,7 @@ impl MonotonicTimes {
             marks.outages.insert(incident.id.clone(), Mark::new(now, incident.outage_start));
             for approval in &incident.approvals {
                 let by_approver = marks.responses.entry(incident.id.clone()).or_default();
-                by_approver.insert(user_name(&approval.by).to_owned(), Mark::new(now, approval.at));
+                by_approver.insert(person_name(&approval.by).to_owned(), Mark::new(now, approval.at));
             }
         }
         marks
@@ -170,7 +170,7 @@ impl MonotonicTimes {
             }
             JournalEntry::ApprovalAnswered { incident, by, .. } => {
                 let by_approver = self.responses.entry(incident.clone()).or_default();
-                by_approver.insert(user_name(by).to_owned(), Mark::new(now, now.wall));
+                by_approver.insert(person_name(by).to_owned(), Mark::new(now, now.wall));
             }
             JournalEntry::IncidentClosed { incident, .. } => {
                 self.outages.remove(incident);
@@ -239,6 +239,6 @@ impl MonotonicTimes {
 
     /// Returns the age of an approver's newest response to an open incident.
     pub(crate) fn since_response(&self, incident: &IncidentId, by: &str, now: MonoTime) -> Option<Duration> {
-        self.responses.get(incident)?.get(user_name(by)).map(|mark| mark.age(now))
+        self.responses.get(incident)?.get(person_name(by)).map(|mark| mark.age(now))
     }
 }

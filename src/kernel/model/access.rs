@@ -114,10 +114,30 @@ pub fn user_name(identity: &str) -> &str {
     identity.split_once(" (").map_or(identity, |(name, _)| name).trim()
 }
 
+/// Precedes the person who has become root: `root (uid 0, sudo by alice)`. It grants nothing.
+#[doc(hidden)]
+pub const SUDO_BY: &str = ", sudo by ";
+
+fn sudo_user(identity: &str) -> Option<&str> {
+    display_name(identity).split_once(" (uid 0")?.1.strip_prefix(SUDO_BY)?.strip_suffix(')')
+}
+
+/// Returns the name of the person behind an identity, as far as that is known.
+#[doc(hidden)]
+pub fn person_name(identity: &str) -> &str {
+    sudo_user(identity).unwrap_or_else(|| user_name(identity))
+}
+
 /// Returns true if both identities may belong to one person. One person must never count as two, so `ann` matches
 /// `ann@shop.example`. Users of an identity provider are compared by issuer and subject, but two accounts with one
-/// e-mail address are one person.
+/// e-mail address are one person. Whoever uses sudo stays that person, and may also be a root who has given no name.
 pub fn is_same_person(left: &str, right: &str) -> bool {
+    match (sudo_user(left), sudo_user(right)) {
+        (Some(left), Some(right)) => return is_same_person(left, right),
+        (Some(person), None) if is_same_person(person, right) => return true,
+        (None, Some(person)) if is_same_person(left, person) => return true,
+        _ => {}
+    }
     if let (Some(left_subject), Some(right_subject)) = (Credential::of(left).subject, Credential::of(right).subject) {
         return left_subject == right_subject || (user_name(left).contains('@') && is_same_name(left, right));
     }
@@ -165,6 +185,10 @@ mod tests {
             assert!(is_same_person(left, right), "{left} {right}");
         }
         assert!(!is_same_person("alice (uid 1)", "bob (uid 1)"));
+        let sudo = "root (uid 0, sudo by alice)";
+        assert!(is_same_person(sudo, "alice (uid 1)") && is_same_person("root (uid 0)", sudo));
+        assert!(!is_same_person(sudo, "root (uid 0, sudo by bob)") && !is_same_person("bob (uid 2)", sudo));
+        assert!(!is_listed(sudo, &["alice".into()]) && is_listed(sudo, &["root".into()]));
     }
 
     #[test]

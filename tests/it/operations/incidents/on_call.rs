@@ -3,7 +3,7 @@
 use anyhow::Result;
 use kernel::model::{Decision, HoldReason, RunResult};
 
-use crate::operations::shop::{PLAN, Shop, ShopOptions, assert_contains};
+use crate::operations::shop::{PLAN, SOON, Shop, ShopOptions, assert_contains};
 
 #[tokio::test]
 async fn every_subcommand_works_when_idle() -> Result<()> {
@@ -168,5 +168,19 @@ async fn explain_counts_down() -> Result<()> {
     );
     assert_contains(&shop.run_failing(2, &["ack"]).await?, &["more than one incident is open", "(slow)", "(outage)"]);
     assert_eq!(shop.hooks.request_count(), 0);
+    Ok(())
+}
+
+#[tokio::test]
+async fn approvers_are_told_apart_behind_sudo() -> Result<()> {
+    let options = ShopOptions { mode: "approve", scenario: "approvals = 2", ..ShopOptions::default() };
+    let shop = Shop::open(options).await?;
+    let _daemon = shop.start().await?;
+    shop.break_api();
+    shop.wait_for_approval_request().await?;
+    for (uid, runs) in [("4001", 0), ("4001", 0), ("4002", 1)] {
+        let told = shop.command(&["approve", "--yes"]).env("SUDO_UID", uid).run(SOON).await?;
+        assert_eq!(shop.client()?.runs().await?.len(), runs, "{told:?}");
+    }
     Ok(())
 }
