@@ -64,6 +64,13 @@ fn without_outage(cx: &Inputs<'_>) -> (Tone, String) {
             return (tone, format!("{text} {}.", format_services(&services)));
         }
     }
+    match without_writes(cx)[..] {
+        [] => {}
+        [name] => return (Tone::Bad, format!("{name} takes no writes: its database is read-only.")),
+        ref names => {
+            return (Tone::Bad, format!("{} take no writes: their databases are read-only.", format_services(names)));
+        }
+    }
     let is_doubtful =
         cx.is_overview() && cx.status.probes.iter().any(|probe| probe.health_for_its_role() != Health::Up);
     let is_exposed = cx.services.iter().any(|service| service.unprotected.is_some());
@@ -74,6 +81,18 @@ fn without_outage(cx: &Inputs<'_>) -> (Tone, String) {
         ([service], _) => (tone, format!("{} is up.", service.name)),
         (services, _) => (tone, format!("All {} services are up.", services.len())),
     }
+}
+
+/// Returns the services whose database is read-only in the region where they run. In a switchover that is meant.
+fn without_writes<'a>(cx: &Inputs<'a>) -> Vec<&'a str> {
+    let read_only: Vec<_> = cx.status.probes.iter().filter(|probe| probe.is_read_only_primary()).collect();
+    let has_none = |service: &&&Service<'a>| {
+        let words = || service.scenario.condition.split([' ', '(', ')', ',']);
+        let mut own = read_only.iter().filter(|probe| words().any(|word| word == probe.name.as_str()));
+        service.switching_to().is_none()
+            && own.any(|probe| probe.region.as_ref().is_some_and(|own| Some(own) == service.region))
+    };
+    cx.services.iter().filter(has_none).map(|service| service.name).collect()
 }
 
 fn switchover_sentence(cx: &Inputs<'_>) -> Option<String> {

@@ -299,6 +299,7 @@ fn region(name: Option<&RegionName>, count: usize, mut probes: Vec<&ProbeView>, 
 fn probe_line(probe: &ProbeView, shows_lag: bool) -> Line {
     let (tone, health) = match probe.health {
         Health::Up if probe.degraded => (Tone::Warn, "degraded"),
+        Health::Up if probe.is_read_only_primary() => (Tone::Warn, "read-only"),
         Health::Up => (Tone::Good, "up"),
         Health::Down if probe.health_for_its_role() == Health::Up => (Tone::Good, "down"),
         Health::Down => (Tone::Bad, "down"),

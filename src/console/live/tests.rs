@@ -195,6 +195,15 @@ fn outage_says_what_is_down_what_is_asked_and_when_it_is_back() {
 }
 
 #[test]
+fn service_whose_primary_is_read_only_is_not_called_up() {
+    let mut status = declared(StandbyState::Ready);
+    let database = status.probes.iter_mut().find(|probe| probe.name.as_str() == "db").unwrap();
+    let facts = database.facts.get_or_insert_default();
+    (facts.role, facts.read_only) = (Some(kernel::model::Role::Primary), Some(true));
+    assert_in_order(&text(&view(status, Role::Viewer)), &["shop takes no writes: its database is read-only."]);
+}
+
+#[test]
 fn forecast_starts_now_although_the_status_is_older() {
     let live = view(StatusView { at: ago(8), ..region(3) }, Role::Viewer);
     assert_in_order(&text(&live), &["in about 3 min 8 s, if approved now"]);

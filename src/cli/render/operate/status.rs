@@ -466,6 +466,7 @@ fn format_facts(facts: &Facts) -> String {
         Some(role) if facts.figures.iter().any(|figure| figure.name == Facts::TRAFFIC) => {
             parts.push(if role == Role::Primary { "gets the traffic" } else { "gets no traffic" }.to_owned());
         }
+        Some(Role::Primary) if facts.read_only == Some(true) => parts.push("primary, takes no writes".to_owned()),
         Some(Role::Primary) => parts.push("primary".to_owned()),
         Some(Role::Replica) => parts.push("replica".to_owned()),
         None => {}

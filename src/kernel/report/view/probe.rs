@@ -71,6 +71,12 @@ impl ProbeView {
     /// The figure of a process's probe: 1 if it runs, and 0 if not.
     pub const RUNNING: &str = "process_running";
 
+    /// True for a primary that answers, and rejects writes.
+    pub fn is_read_only_primary(&self) -> bool {
+        let facts = self.facts.as_ref().filter(|_| self.health == Health::Up);
+        facts.is_some_and(|facts| facts.role == Some(crate::model::Role::Primary) && facts.read_only == Some(true))
+    }
+
     /// Returns its health, or `Up` if it is down as it should be.
     pub fn health_for_its_role(&self) -> Health {
         if self.health == Health::Down && self.why.starts_with(Self::EXPECTED) { Health::Up } else { self.health }
