@@ -120,6 +120,23 @@ tests:
           - exp_labels: {severity: page, job: kubernetes-pods, instance: a}
             exp_annotations: *down
 
+  - name: a lost witness is not taken for the daemon
+    interval: 15s
+    input_series:
+      - {series: 'up{job="failoverd", instance="witness"}', values: '1x4 0x40'}
+      - {series: 'failoverd_witnessing{job="failoverd", instance="witness"}', values: '1x4 _x40'}
+      - {series: 'failoverd_build_info{job="failoverd", instance="a", version="1"}', values: '1x44'}
+    alert_rule_test:
+      - {eval_time: 8m, alertname: FailoverdDown}
+      - eval_time: 8m
+        alertname: FailoverdWitnessDown
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: failoverd, instance: witness}
+            exp_annotations:
+              manual: "file:///usr/share/doc/failoverd/on-call.md#the-cluster-needs-you"
+              summary: "A witness does not answer."
+              action: "Start it again. failoverd services shows whether the other vantages still make a quorum."
+
   - name: a stuck loop, and time running out for an approval
     interval: 15s
     input_series:

@@ -13,18 +13,28 @@ groups:
 
       - alert: FailoverdDown
         # By the name of its job, or by what the same target told before: where pods are found by their annotations, the
-        # job has another name.
+        # job has another name. Without a witness, its daemon still watches.
         expr: >-
-          up{job="failoverd"} == 0
+          (up{job="failoverd"} == 0
           or (up == 0 and on (job, instance) last_over_time(failoverd_build_info[1d]))
           or (absent(failoverd_build_info) unless on () (up{job="failoverd"} == 0
-          or (up == 0 and on (job, instance) last_over_time(failoverd_build_info[1d]))))
+          or (up == 0 and on (job, instance) last_over_time(failoverd_build_info[1d])))))
+          unless on (job, instance) last_over_time(failoverd_witnessing[1d]) == 1
         for: 1m
         labels: {severity: page}
         annotations:
           manual: "file:///usr/share/doc/failoverd/on-call.md#the-daemon-needs-you"
           summary: "failoverd does not answer: nobody watches the primary region."
           action: "systemctl status failoverd; journalctl -u failoverd. Until it is back, fail over by the runbook."
+
+      - alert: FailoverdWitnessDown
+        expr: up == 0 and on (job, instance) last_over_time(failoverd_witnessing[1d]) == 1
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          manual: "file:///usr/share/doc/failoverd/on-call.md#the-cluster-needs-you"
+          summary: "A witness does not answer."
+          action: "Start it again. failoverd services shows whether the other vantages still make a quorum."
 
       - alert: FailoverdStuck
         expr: time() - failoverd_status_timestamp_seconds > 30

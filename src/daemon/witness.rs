@@ -106,6 +106,7 @@ async fn run_witness(loaded: &Loaded, load_options: LoadOptions, name: &VantageI
     let stop = CancellationToken::new();
     let clock = Clock::new();
     let metrics = Metrics::new().map_err(StartError::configuration)?;
+    metrics.mark_as_witness();
     let engine = Engine::from_records(settings, &[], clock.now())
         .map_err(|source| StartError::Replay { path: "nothing".into(), source })?;
     let (probes, probe_runner, mut reports) = ProbeSet::new(loaded, Arc::new(loaded.file.clients()), &stop)?;

@@ -136,6 +136,7 @@ declare_metrics! {
     struct EventMetrics {
         // Daemon
         build_info: IntGaugeVec[version] = "Version of the daemon, always 1.";
+        witnessing: IntGauge = "1 if this process is a witness, which only votes.";
         loop_stalls_total: IntCounter = "Number of times that the daemon's main loop stalled or the clock jumped.";
         heartbeats_total: IntCounterVec[result] = "Heartbeats to the outside service: sent, failed or withheld.";
         config_reloads_total: IntCounterVec[result] =

@@ -176,6 +176,11 @@ impl Metrics {
         self.0.events.heartbeats_total.with_label_values(&[result]).inc();
     }
 
+    /// Marks this process as a witness.
+    pub(crate) fn mark_as_witness(&self) {
+        self.0.events.witnessing.set(1);
+    }
+
     /// Counts a configuration reload that was applied, or rejected with the old configuration left in place.
     pub fn config_reload(&self, applied: bool) {
         self.0.events.config_reloads_total.with_label_values(&[if applied { "taken" } else { "refused" }]).inc();
