@@ -69,7 +69,7 @@ pub(crate) fn parse(
         let outage = Outage {
             from: WallTime(row.time(0)?),
             to: WallTime(row.time(1)?),
-            scenario: row.text(2).into(),
+            scenario: scenario_of(settings, row.text(2)),
             note: row.text(3).to_owned(),
         };
         if outage.to <= outage.from {
@@ -87,6 +87,14 @@ pub(crate) fn parse(
     }
     outages.sort_by_key(|outage| (outage.from, outage.to));
     Ok(outages)
+}
+
+/// A declared service stands for its failover from the first region.
+fn scenario_of(settings: &Settings, name: &str) -> ScenarioName {
+    let mut initial = settings.scenarios.iter().filter(|own| own.regions.as_ref().is_some_and(|pair| pair.is_initial));
+    let of_service =
+        initial.find(|own| own.service.as_str() == name).filter(|_| settings.scenario(&name.into()).is_none());
+    of_service.map_or_else(|| name.into(), |own| own.name.clone())
 }
 
 /// Returns the outages that lie within the history, and the number of those that do not.

@@ -230,17 +230,41 @@ fn extract_from_url(rest: &str) -> (String, ExtraParams) {
 fn extract_from_key_values(text: &str) -> Option<(String, ExtraParams)> {
     let mut extra = ExtraParams::default();
     let mut forwarded = String::new();
-    let mut rest = text.trim_start();
+    for (name, value) in key_values(text)? {
+        if let Disposition::Forwarded = extra.consume(name, &value) {
+            let quoted = value.replace('\\', "\\\\").replace('\'', "\\'");
+            forwarded.push_str(&format!("{name}='{quoted}' "));
+        }
+    }
+    Some((forwarded, extra))
+}
+
+fn key_values(text: &str) -> Option<Vec<(&str, String)>> {
+    let (mut pairs, mut rest) = (Vec::new(), text.trim_start());
     while !rest.is_empty() {
         let (name, after) = rest.split_once('=')?;
         let (value, after) = split_value(after.trim_start())?;
-        if let Disposition::Forwarded = extra.consume(name.trim_end(), &value) {
-            let quoted = value.replace('\\', "\\\\").replace('\'', "\\'");
-            forwarded.push_str(&format!("{}='{quoted}' ", name.trim_end()));
-        }
+        pairs.push((name.trim_end(), value));
         rest = after.trim_start();
     }
-    Some((forwarded, extra))
+    Some(pairs)
+}
+
+/// Returns the URL for a connection string of the form `key=value`, or `None` for any other text.
+pub(super) fn key_values_as_url(text: &str) -> Option<String> {
+    let encode =
+        |value: &str| percent_encoding::utf8_percent_encode(value, percent_encoding::NON_ALPHANUMERIC).to_string();
+    let (mut database, mut parameters) = (String::new(), Vec::new());
+    for (name, value) in key_values(text)? {
+        match name {
+            "dbname" => database = encode(&value),
+            _ if name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_') => {
+                parameters.push(format!("{name}={}", encode(&value)));
+            }
+            _ => return None,
+        }
+    }
+    Some(format!("postgresql:///{database}?{}", parameters.join("&")))
 }
 
 /// Splits the leading value from the rest of `text`. Returns `None` if a quote is unterminated.

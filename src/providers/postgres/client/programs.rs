@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Instant;
 
-use super::conninfo::{Address, ServerEndpoint};
+use super::conninfo::{Address, ServerEndpoint, key_values_as_url};
 use crate::sdk::clients::Redactor;
 use crate::sdk::config::SecretText;
 use crate::sdk::failure::{Failure, WriteFailure, one_line};
@@ -63,7 +63,7 @@ pub struct Target {
 }
 
 impl Target {
-    /// Reads and parses a `postgresql://…` URL.
+    /// Reads and parses a connection string.
     ///
     /// # Errors
     /// Returns a [`Failure`] that is never `Unknown` and does not contain the URL.
@@ -71,7 +71,8 @@ impl Target {
         let refused = |reason: &str| Failure::refused(format!("postgres: the address {reason}"));
         let text = text.read().map_err(|error| Failure::refused(error.to_string()))?;
         let endpoint = Address::parse(&text, None).map_err(refused)?.place;
-        let mut url = url::Url::parse(&database_url::normalize(&text).map_err(refused)?)
+        let as_url = key_values_as_url(&text);
+        let mut url = url::Url::parse(&database_url::normalize(as_url.as_deref().unwrap_or(&text)).map_err(refused)?)
             .ok()
             .filter(|url| matches!(url.scheme(), "postgresql" | "postgres"))
             .ok_or_else(|| refused("is not of the form postgresql://…, which this action needs"))?;
@@ -197,7 +198,11 @@ mod tests {
 
     #[test]
     fn password_is_removed_from_url() {
-        for text in ["postgresql://u:can%40ry@h:1/d?connect_timeout=5", "postgres://u@h:1/d?password=can%40ry"] {
+        for text in [
+            "postgresql://u:can%40ry@h:1/d?connect_timeout=5",
+            "postgres://u@h:1/d?password=can%40ry",
+            "host=h port=1 password='can@ry' dbname=d",
+        ] {
             let target = Target::read(&SecretText::Plain(text.into())).expect("an address");
             assert_eq!(target.password.as_deref(), Some("can@ry"));
             assert!(!target.url.contains("ry"), "{}", target.url);
@@ -205,7 +210,7 @@ mod tests {
             assert!(target.is_at("h", "1") && !target.is_at("h", "2"));
             assert_eq!(target.clean("it was can@ry"), "it was [redacted]");
         }
-        for text in ["host=h password=canary", "postgresql://a,b/canary", "postgresql://h/d?sslpassword=canary"] {
+        for text in ["host=h sslpassword=canary", "postgresql://a,b/canary", "postgresql://h/d?sslpassword=canary"] {
             let failure = Target::read(&SecretText::Plain(text.into())).err().expect("refused");
             assert!(!failure.reason.contains("canary"), "{failure}");
         }
