@@ -180,7 +180,7 @@ class Terminal:
 
     def start_daemon(self) -> None:
         self.run("failoverd run 2>failoverd.log & daemon=$!")
-        self.expect("failoverd services", "shop us-east-1 yes us-west-2 (ready)")
+        self.expect("failoverd services", "shop us-east-1 yes, not proved us-west-2 (ready)")
 
     def start_redis(self, port: int, options: str = "") -> None:
         self.run(f"redis-server --port {port} --dbfilename {port}.rdb --repl-diskless-sync-delay 0 {options} &>/dev/null &")
@@ -343,7 +343,7 @@ def postgresql_agent(terminal: Terminal) -> None:
         terminal.run(f"failoverd certs issue {region} --domain {region} --host {host}")
         terminal.run(f"failoverd agent --config {region}.toml 2>{region}.log & {region}=$!")
     terminal.run("failoverd run 2>failoverd.log &")
-    terminal.expect("failoverd services", "shop east yes west (ready)")
+    terminal.expect("failoverd services", "shop east yes… west (ready)")
 
     terminal.run("kill -9 $east; pg_ctl stop -D east/main -m immediate")
     terminal.expect("failoverd explain shop", "WAITING for approval")
@@ -395,7 +395,7 @@ def manual_override(terminal: Terminal) -> None:
     terminal.follow(api.replace("/run/failoverd", "$HOME"))
     terminal.expect("failoverd status", "PAUSED")
     terminal.follow(signals)
-    terminal.expect("failoverd services", "shop us-west-2 yes us-east-1 (ready)")
+    terminal.expect("failoverd services", "shop us-west-2 yes, not proved us-east-1 (ready)")
     # The service runs in the region that the page names, so the command changes nothing.
     terminal.follow(failover)
     terminal.expect("curl -fs 127.0.0.1:9465/health/us-west-2", "")
@@ -431,7 +431,7 @@ def quorum(terminal: Terminal) -> None:
     for name, command in [("east", "witness east"), ("eu", "witness eu"), ("dr", "run")]:
         terminal.run(f"mkdir -m 700 {name}; cp ca.pem {name}; cp {name}.pem {name}/own.pem; cp {name}.key {name}/own.key")
         terminal.run(f"env -C {name} failoverd {command} 2>{name}.log & {name}=$!")
-    terminal.expect("failoverd services", "shop us-east-1 yes us-west-2 (ready)")
+    terminal.expect("failoverd services", "shop us-east-1 yes, not proved us-west-2 (ready)")
     terminal.follow(*blocks("high-availability#Add witnesses", "console"))
     terminal.run("kill -9 $east; rm east-app/health")
     terminal.expect("failoverd services", "shop us-west-2")
@@ -443,7 +443,8 @@ def sidecar_output(terminal: Terminal) -> None:
     [config] = re.findall(r"(?s)failoverd.toml: \|\n(.*?)---", *blocks("sidecar", "yaml"))
     values = {"https://east.shop.example": "http://127.0.0.1:8002", ":8080/health": ":8002/health?west"}
     terminal.write("failoverd.toml", fill(textwrap.dedent(config), values))
-    terminal.write("conf.d/test.toml", FAST + 'daemon = { state = "sqlite:HOME/state.db", socket = "HOME/failoverd.sock" }')
+    pager = 'notify.pager.webhook.url = "http://127.0.0.1:8002"\n'
+    terminal.write("conf.d/test.toml", FAST + pager + 'daemon = { state = "sqlite:HOME/state.db", socket = "HOME/failoverd.sock" }')
     terminal.run("touch health; python3 -m http.server -b 127.0.0.1 8002 &>/dev/null &")
     terminal.run("failoverd run 2>failoverd.log &")
     terminal.follow(*(block.replace("kubectl exec shop-0 -c failoverd -- ", "") for block in blocks("sidecar", "console")))
@@ -466,7 +467,7 @@ def sidecar(terminal: Terminal) -> None:
     patch = {"spec": {"template": {"spec": {"containers": [{"name": "shop", **application}]}}}}
     run("kubectl", "patch", "statefulset", "shop", "-p", json.dumps(patch))
     [pod] = kubelet.pods("shop")
-    until(lambda: has(" ".join(pod.failoverd("services").split()), "shop east yes west (ready)"))
+    until(lambda: has(" ".join(pod.failoverd("services").split()), "shop east yes, not proved west (ready)"))
     pod.fetch(9464, "/healthz")
     pod.fetch(9465, "/health/east")
     pod.failoverd("failover", "shop-east-to-west", "--yes", "--watch")

@@ -132,7 +132,7 @@ create_kubeconfig_of_east(write_config())
 for release in ["shop", "second"]:
     run("helm", "install", release, CHART, "--set-file=config=failoverd.toml,rbac=rbac.yaml", "--set=secrets={east},ports.switches=9465")
 [daemon] = pods("shop", connect)
-until(lambda: has(" ".join(daemon.failoverd("services").split()), "shop east yes west (ready)"))
+until(lambda: has(" ".join(daemon.failoverd("services").split()), "shop east yes, not proved west (ready)"))
 until(lambda: has(str(len(list(WORK.glob("shop-0/state/*.capacity/*.json")))), "3"))
 
 lost.add("east")

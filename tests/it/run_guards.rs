@@ -216,7 +216,10 @@ async fn dead_standby_is_reported_in_status_metrics_readiness_and_notice() -> Re
     let mut fixture = Fixture::start(&[]).await?;
     let _daemon = fixture.shop.start().await?;
     fixture.wait_for_protection(None).await?;
-    assert_eq!(fixture.shop.run_ok(&["status"]).await?.lines().next(), Some("all 2 services are protected"));
+    assert_eq!(
+        fixture.shop.run_ok(&["status"]).await?.lines().next(),
+        Some("all 2 services are protected, 2 not proved")
+    );
     assert_contains(&fixture.shop.run_ok(&["readiness", "back", "--now"]).await?, &["back  ready"]);
 
     fixture.new.kill9();

@@ -83,7 +83,7 @@ fn unit_has_required_settings() {
     for line in [
         "Type=notify",
         "NotifyAccess=main",
-        "ExecStart=/usr/bin/failoverd run --config /etc/failoverd/failoverd.toml",
+        "ExecStart=/usr/bin/failoverd run --config /etc/failoverd/failoverd.toml --keep-config /var/lib/failoverd/accepted.json",
         "RestartPreventExitStatus=2",
         "StateDirectory=failoverd",
         "RuntimeDirectory=failoverd",

@@ -197,8 +197,8 @@ fn outage_says_what_is_down_what_is_asked_and_when_it_is_back() {
 #[test]
 fn service_whose_primary_is_read_only_is_not_called_up() {
     let mut status = declared(StandbyState::Ready);
-    let database = status.probes.iter_mut().find(|probe| probe.name.as_str() == "db").unwrap();
-    let facts = database.facts.get_or_insert_default();
+    status.probes[0].name = "db".into();
+    let facts = status.probes[0].facts.get_or_insert_default();
     (facts.role, facts.read_only) = (Some(kernel::model::Role::Primary), Some(true));
     assert_in_order(&text(&view(status, Role::Viewer)), &["shop takes no writes: its database is read-only."]);
 }

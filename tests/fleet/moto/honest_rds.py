@@ -240,14 +240,10 @@ def modify_db_instance(original):
     return modify
 
 
-def parameter_groups(original):
+def parameter_group_statuses(self):
     """APIReference/API_ModifyDBInstance.html: another parameter group has no effect until the instance is rebooted."""
-
-    def describe(self):
-        status = "pending-reboot" if getattr(self, "awaits_reboot", False) else "in-sync"
-        return [{"DBParameterGroupName": group.name, "ParameterApplyStatus": status} for group in original(self)]
-
-    return describe
+    status = "pending-reboot" if getattr(self, "awaits_reboot", False) else "in-sync"
+    return [{"DBParameterGroupName": group.name, "ParameterApplyStatus": status} for group in self.db_parameter_groups()]
 
 
 def delete_db_instance(original):
@@ -266,7 +262,7 @@ def delete_db_instance(original):
 
 def install():
     DBInstance.status_infos = property(status_infos)
-    DBInstance.db_parameter_groups = parameter_groups(DBInstance.db_parameter_groups)
+    DBInstance.db_parameter_group_status_list = property(parameter_group_statuses)
     RDSResponse.switchover_read_replica = switchover_read_replica
     RDSBackend.promote_read_replica = promote_read_replica
     RDSBackend.reboot_db_instance = reboot_db_instance

@@ -16,7 +16,7 @@ pub mod writers;
 use std::time::Duration;
 
 use self::database::{Database, Location, REGIONS};
-pub use self::regions::{Layout, Regions, route53_part};
+pub use self::regions::{ADDRESSES, Layout, Regions, route53_part};
 pub use self::testbed::{Outage, Testbed};
 use crate::inject::line::Line;
 

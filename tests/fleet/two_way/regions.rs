@@ -23,7 +23,7 @@ use crate::{canary, eventually, scratch_dir};
 /// The DNS name of the service.
 const RECORD: &str = "api.shop.example";
 /// The address of each region in DNS.
-const ADDRESSES: [&str; 2] = ["192.0.2.1", "192.0.2.2"];
+pub const ADDRESSES: [&str; 2] = ["127.0.1.1", "127.0.2.1"];
 /// The time for which replication is silent before the region is lost. It is below the RPO.
 const SILENCE: Duration = Duration::from_secs(2);
 /// The path at which [`Layout::gate`] holds a run.

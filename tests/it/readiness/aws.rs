@@ -205,7 +205,8 @@ async fn records_that_route_53_swaps_by_itself_endanger_only_a_service_with_a_da
 #[tokio::test]
 async fn standby_that_runs_another_release_is_not_ready() -> Result<()> {
     const SERVICE: &str = "[services.shop]\nregions = ['us-east-1', 'us-west-2']\nrto = '1h'\n\
-        health = 'http://127.0.0.1:9/{region}'\ncompute.ecs = { cluster = 'shop', service = 'api', desired_count = 2 }";
+        health = 'http://127.0.0.1:9/{region}'\ncompute.ecs = { cluster = 'shop', service = 'api', desired_count = 2 }\n\
+        traffic.route53 = { zone = 'Z1', name = 'shop.example', values = { us-east-1 = ['127.0.0.1'], us-west-2 = ['127.0.0.2'] } }";
     let moto = Moto::start().await?;
     for (region, release) in [("us-east-1", 9), ("us-west-2", 1)] {
         let image = format!("registry.{region}.example/api:{release}");

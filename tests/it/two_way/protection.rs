@@ -14,7 +14,7 @@ use fleet::servers::dns::Dns;
 use fleet::servers::redis;
 use fleet::two_way::database::{Database, Fault, Location, REGIONS};
 use fleet::two_way::pairs::{PostgresPair, RedisPair};
-use fleet::two_way::{Regions, TIMEOUT, Testbed, route53_part};
+use fleet::two_way::{ADDRESSES, Regions, TIMEOUT, Testbed, route53_part};
 
 /// Each setting that a reload changes, with another value that it can have.
 const OTHER_VALUES: &str = "SELECT name || ' = ' || quote_literal(CASE vartype \
@@ -25,12 +25,23 @@ const OTHER_VALUES: &str = "SELECT name || ' = ' || quote_literal(CASE vartype \
     FROM pg_settings WHERE context IN ('user', 'superuser', 'sighup') AND vartype <> 'string' \
     AND source NOT IN ('client', 'session', 'override') ORDER BY name";
 
-/// Starts a daemon with a receiver. The records of the testbed lead to addresses that nobody has, so they are not tried.
+/// Starts a daemon with a receiver.
 async fn start(database: Box<dyn Database>) -> Result<Testbed> {
     let testbed = Testbed::start_with(BINARY, database, Vec::new(), |layout| layout.chat.clone()).await?;
-    testbed.edit_config("every = \"0s\"", "every = \"0s\"\nports = []")?;
-    testbed.output(&["reload"]).await?;
+    name_open_port(&testbed).await?;
     Ok(testbed)
+}
+
+/// Opens a port on the addresses of both regions, as their applications would, and names it.
+async fn name_open_port(testbed: &Testbed) -> Result<()> {
+    let mut port = 0;
+    for address in ADDRESSES {
+        let listener = tokio::net::TcpListener::bind((address, port)).await?;
+        port = listener.local_addr()?.port();
+        tokio::spawn(async move { while listener.accept().await.is_ok() {} });
+    }
+    testbed.edit_config("every = \"0s\"", &format!("every = \"0s\"\nports = [{port}]"))?;
+    testbed.output(&["reload"]).await.map(drop)
 }
 
 /// Checks the service now. Returns its five claims, and all that `readiness` says.
@@ -76,13 +87,13 @@ async fn login_that_the_standby_lacks_breaks_a_claim_and_refuses_a_switchover() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn name_server_is_proved_by_a_write_once_the_daemon_may_act() -> Result<()> {
-    let dns = Dns::start("shop.example", &["api 60 A 192.0.2.1"]).await?;
+    let dns = Dns::start("shop.example", &["api 60 A 127.0.1.1"]).await?;
     let regions = Regions::start(Box::new(RedisPair::start_durable().await?), Vec::new()).await?;
     let key = regions.dir().join("key");
     let key_reference = fleet::two_way::agent::secret_reference(&key, "bm90IHRoZSBrZXk=")?;
     let traffic = format!(
         "traffic.dns = {{ server = '{}', zone = 'shop.example', name = 'api.shop.example', key_name = '{}', \
-         key = {key_reference}, values = {{ {} = ['192.0.2.1'], {} = ['192.0.2.2'] }} }}",
+         key = {key_reference}, values = {{ {} = ['127.0.1.1'], {} = ['127.0.2.1'] }} }}",
         dns.addr(),
         dns.key().name,
         REGIONS[0],
@@ -91,8 +102,7 @@ async fn name_server_is_proved_by_a_write_once_the_daemon_may_act() -> Result<()
     let service = regions.layout.declaration.replace(&route53_part(&regions.layout.zone, "api.shop.example"), &traffic);
     let testbed = Testbed::launch(BINARY, regions, &service)?;
     eventually(TIMEOUT, "the daemon", async || testbed.output(&["mode", "alert-only"]).await).await?;
-    testbed.edit_config("every = \"0s\"", "every = \"0s\"\nports = []")?;
-    testbed.output(&["reload"]).await?;
+    name_open_port(&testbed).await?;
     eventually(TIMEOUT, "the write to be left out", async || {
         let (_, findings) = check(&testbed).await?;
         ensure!(findings.contains("none is tried in mode alert-only"), "{findings}");
@@ -104,7 +114,7 @@ async fn name_server_is_proved_by_a_write_once_the_daemon_may_act() -> Result<()
     expect_claim(&testbed, "It could act: broken: update of").await?;
     std::fs::write(&key, &dns.key().secret)?;
     expect_claim(&testbed, "yes, not proved").await?;
-    assert_eq!(dns.dig("api.shop.example", "A").await?, ["192.0.2.1"]);
+    assert_eq!(dns.dig("api.shop.example", "A").await?, ["127.0.1.1"]);
     Ok(())
 }
 

@@ -150,8 +150,7 @@ pub(crate) fn render_services(services: &[ServiceSummary<'_>], now: WallTime, st
     }
     let unproved: Vec<_> = services.iter().filter(|summary| summary.unproved.is_some()).collect();
     if unproved.len() > MAX_NOTES {
-        let (count, first) = (unproved.len(), unproved[0].service);
-        notes.push(format!("{count} services are protected, not proved. For the reason: `failoverd services {first}`"));
+        notes.push(format!("{} are protected, not proved: `failoverd services SERVICE` says why", unproved.len()));
     } else {
         notes.extend(unproved.iter().filter_map(|summary| summary.unproved.clone()));
     }

@@ -1,5 +1,4 @@
-//! Finds the deploy tool that owns a field, and the workloads whose move a deploy has undone.
-//! <https://kubernetes.io/docs/reference/using-api/server-side-apply/#field-management>
+//! Finds the workloads whose move a deploy has undone.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -7,6 +6,7 @@ use std::time::Instant;
 use kube::ResourceExt as _;
 use kube::api::DynamicObject;
 
+use super::owners::Tool;
 use super::reconciler::{fetch_reconciler, is_suspended};
 use crate::kubernetes::KubernetesAction;
 use crate::kubernetes::api::cluster::Cluster;
@@ -14,59 +14,8 @@ use crate::kubernetes::api::markers::{SIZE, annotation};
 use crate::kubernetes::api::object::{ObjectRef, value_at};
 use crate::sdk::clients::Clients;
 use crate::sdk::config::KubernetesCluster;
-use crate::sdk::readiness::{COMPARED, NOT_PROVED, OUTLASTS_DEPLOY, SERVICE_RULE, acceptable_finding};
+use crate::sdk::readiness::{COMPARED, acceptable_finding};
 use kernel::model::{Aspect, Finding};
-
-/// A tool that writes what Git says.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Tool {
-    Kubectl,
-    /// Up to version 3, Helm also owns the defaults of what it has created, so the field may not be in the chart.
-    Helm {
-        is_in_chart: bool,
-    },
-    ArgoCd,
-    Flux,
-}
-
-impl Tool {
-    /// Returns the tool that owns a field of `spec`. An autoscaler is none, and neither is `kubectl scale`.
-    fn owning(object: &DynamicObject, field: &str) -> Option<Self> {
-        object.managed_fields().iter().find_map(|entry| {
-            entry.fields_v1.as_ref()?.0["f:spec"].get(format!("f:{field}"))?;
-            let is_applied = entry.operation.as_deref() == Some("Apply");
-            match entry.manager.as_deref()? {
-                "kubectl-client-side-apply" => Some(Self::Kubectl),
-                "kubectl" if is_applied => Some(Self::Kubectl),
-                "helm" => Some(Self::Helm { is_in_chart: is_applied }),
-                "helm-controller" | "kustomize-controller" => Some(Self::Flux),
-                manager => manager.starts_with("argocd").then_some(Self::ArgoCd),
-            }
-        })
-    }
-
-    fn name(self) -> &'static str {
-        match self {
-            Self::Kubectl => "kubectl apply",
-            Self::Helm { .. } => "Helm",
-            Self::ArgoCd => "Argo CD",
-            Self::Flux => "Flux",
-        }
-    }
-}
-
-/// Says that the next deploy would set a field back, of an object that no controller reconciles.
-pub(super) fn check_next_deploy(object: &DynamicObject, fields: &[&str]) -> Option<Finding> {
-    let (tool, field) = fields.iter().find_map(|field| Some((Tool::owning(object, field)?, field)))?;
-    let finding = Finding::ready(format!("deploys of {}", ObjectRef::from_object(object)), Aspect::Serves);
-    let (name, text) = match tool {
-        Tool::Helm { is_in_chart: true } => {
-            (NOT_PROVED, format!("Helm would fail to upgrade it after a move: take `spec.{field}` out of the chart"))
-        }
-        _ => ("remark", format!("{} may undo a move: keep `spec.{field}` out of the manifest", tool.name())),
-    };
-    Some(finding.with_measurement(name, text).with(SERVICE_RULE, OUTLASTS_DEPLOY))
-}
 
 /// A workload in one region. The size of a CronJob is 1, or 0 while it is suspended.
 struct Workload {

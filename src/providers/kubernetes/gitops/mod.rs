@@ -4,4 +4,5 @@ pub(super) mod argo_cd;
 pub(crate) mod deploys;
 pub(super) mod drift;
 mod flux;
+mod owners;
 pub(crate) mod reconciler;

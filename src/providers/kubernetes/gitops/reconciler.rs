@@ -9,8 +9,8 @@ use kube::api::DynamicObject;
 use kube::core::ApiResource;
 use serde_json::Value;
 
-use super::deploys::check_next_deploy;
 use super::drift::{Drift, SKIP_RECONCILE};
+use super::owners::check_next_deploy;
 use super::{argo_cd, flux};
 use crate::kubernetes::api::cluster::Cluster;
 use crate::kubernetes::api::markers::annotation;

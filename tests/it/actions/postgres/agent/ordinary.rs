@@ -95,7 +95,7 @@ async fn readiness_names_what_a_move_would_break_beside_the_service() -> Result<
     let archive = Archive::create()?;
     let command = archive.command();
     let east = [("archive_mode", "on"), ("archive_command", &command)];
-    let fixture = Fixture::with_settings("", &east, &[("archive_mode", "off"), ("max_connections", "321")]).await?;
+    let fixture = Fixture::with_settings("", &east, &[("archive_mode", "off")]).await?;
     let _reports =
         fixture.east.server.standby(StandbyOptions { name: Some("reports".into()), ..Default::default() }).await?;
     let finds = async |problem: &str| {
@@ -108,7 +108,6 @@ async fn readiness_names_what_a_move_would_break_beside_the_service() -> Result<
     };
     finds("would end the WAL archive").await?;
     finds("leaves them behind: reports").await?;
-    finds("and 321 there").await?;
     finds(&format!("archiver fails at {}", leave_unarchived(&fixture.east, &fixture.west).await?)).await
 }
 
