@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::watch::{Until, start_run, watch};
+use super::watch::{Until, watch};
 use crate::cli::context::{Context, confirm, now};
 use crate::cli::exit::{Exit, Failure, not_found, print_stderr};
 use crate::cli::options::{RegionArgs, region_as_destination, region_as_source};
@@ -13,7 +13,7 @@ use crate::cli::render::style::sanitize;
 use crate::cli::service_names::failover_scenario;
 use kernel::model::{HumanDuration, ScenarioName};
 use kernel::report::view::{RunView, ScenarioView, StatusView, StepStateView, StepView};
-use kernel::{OperatorCommand, Refusal};
+use kernel::{Answer, OperatorCommand, Refusal};
 
 /// The wait before a command is repeated because of a call in flight. Each attempt leaves a line in the audit log.
 const CALL_WAIT: Duration = Duration::from_secs(2);
@@ -83,8 +83,12 @@ pub(crate) async fn failover(context: &Context, args: &FailoverArgs) -> Result<(
     }
     let choice =
         scenario_name.split_once('@').and_then(|(service, region)| Some((view.placement(&service.into())?, region)));
+    let mut is_in_place = false;
     let question = if let Some((placement, region)) = choice {
         let scenario = view.scenarios.iter().find(|scenario| scenario.name == placement.scenario);
+        is_in_place = placement.active.as_str() == region
+            && placement.conflict.is_none()
+            && scenario.is_some_and(|scenario| scenario.incident.is_none());
         scenario
             .into_iter()
             .flat_map(choices_of)
@@ -119,13 +123,19 @@ pub(crate) async fn failover(context: &Context, args: &FailoverArgs) -> Result<(
     }
     lead_without_cluster(context, args).await?;
     let command = OperatorCommand::Failover { scenario: name, allow_data_loss: args.allow_data_loss };
-    start_when_free(context, command, args.watch).await
+    let answer = submit_when_free(context, command).await?;
+    // Without a run, the order may wait for a second approver or for its turn. But none follows if nothing is to move.
+    if args.watch && (answer.run.is_some() || !is_in_place) {
+        watch(context, Until::after(answer.run)).await
+    } else {
+        Ok(())
+    }
 }
 
 /// Sends the command until the run that it replaces has learned the outcome of its last call.
-async fn start_when_free(context: &Context, command: OperatorCommand, watch: bool) -> Result<(), Failure> {
+async fn submit_when_free(context: &Context, command: OperatorCommand) -> Result<Answer, Failure> {
     for attempt in 0..MAX_CALL_WAITS {
-        match start_run(context, command.clone(), watch).await {
+        match context.submit(command.clone()).await {
             Err(failure) if failure.code == Refusal::CALL_IN_FLIGHT => {
                 if attempt == 0 {
                     print_stderr("The run that this replaces has a call in flight. Waiting for its outcome.\n");
@@ -135,7 +145,7 @@ async fn start_when_free(context: &Context, command: OperatorCommand, watch: boo
             result => return result,
         }
     }
-    start_run(context, command, watch).await
+    context.submit(command).await
 }
 
 /// Returns the scenario's failover and its step, if that has failed and waits for a retry.
