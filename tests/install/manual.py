@@ -444,7 +444,9 @@ def sidecar_output(terminal: Terminal) -> None:
     values = {"https://east.shop.example": "http://127.0.0.1:8002", ":8080/health": ":8002/health?west"}
     terminal.write("failoverd.toml", fill(textwrap.dedent(config), values))
     pager = 'notify.pager.webhook.url = "http://127.0.0.1:8002"\n'
-    terminal.write("conf.d/test.toml", FAST + pager + 'daemon = { state = "sqlite:HOME/state.db", socket = "HOME/failoverd.sock" }')
+    # Both regions are on loopback here, so the daemon cannot tell its own.
+    daemon = 'daemon = { state = "sqlite:HOME/state.db", socket = "HOME/failoverd.sock", failure_domain = "west" }'
+    terminal.write("conf.d/test.toml", FAST + pager + daemon)
     terminal.run("touch health; python3 -m http.server -b 127.0.0.1 8002 &>/dev/null &")
     terminal.run("failoverd run 2>failoverd.log &")
     terminal.follow(*(block.replace("kubectl exec shop-0 -c failoverd -- ", "") for block in blocks("sidecar", "console")))

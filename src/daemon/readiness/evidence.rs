@@ -41,6 +41,10 @@ impl Evidence {
                 tally.passed += 1;
                 continue;
             };
+            // The probes say whether the lag is known now. A check just after a start or a move is too early for it.
+            if state == ClaimState::NotProved && finding.subject.starts_with(LagHistory::SUBJECT) {
+                continue;
+            }
             let text = format!("{}: {reason}", finding.subject);
             if finding.seen.contains_key(AFFECTS) {
                 evidence.harm.get_or_insert_with(|| text.clone());

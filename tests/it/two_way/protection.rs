@@ -25,6 +25,9 @@ const OTHER_VALUES: &str = "SELECT name || ' = ' || quote_literal(CASE vartype \
     FROM pg_settings WHERE context IN ('user', 'superuser', 'sighup') AND vartype <> 'string' \
     AND source NOT IN ('client', 'session', 'override') ORDER BY name";
 
+/// What the double of AWS would have in the first region.
+const IN_US_EAST_1: &str = "'route53.amazonaws.com', 'sts.us-east-1.amazonaws.com'";
+
 /// Starts a daemon with a receiver.
 async fn start(database: Box<dyn Database>) -> Result<Testbed> {
     let testbed = Testbed::start_with(BINARY, database, Vec::new(), |layout| layout.chat.clone()).await?;
@@ -40,7 +43,7 @@ async fn name_open_port(testbed: &Testbed) -> Result<()> {
         port = listener.local_addr()?.port();
         tokio::spawn(async move { while listener.accept().await.is_ok() {} });
     }
-    testbed.edit_config("every = \"0s\"", &format!("every = \"0s\"\nports = [{port}]"))?;
+    testbed.edit_config("every = \"0s\"", &format!("every = \"0s\"\nports = [{port}]\naccepts = [{IN_US_EAST_1}]"))?;
     testbed.output(&["reload"]).await.map(drop)
 }
 
