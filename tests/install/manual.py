@@ -443,7 +443,7 @@ def sidecar_output(terminal: Terminal) -> None:
     [config] = re.findall(r"(?s)failoverd.toml: \|\n(.*?)---", *blocks("sidecar", "yaml"))
     values = {"https://east.shop.example": "http://127.0.0.1:8002", ":8080/health": ":8002/health?west"}
     terminal.write("failoverd.toml", fill(textwrap.dedent(config), values))
-    pager = 'notify.pager.webhook.url = "http://127.0.0.1:8002"\n'
+    pager = 'notify.pager.webhook.url = "http://127.0.0.1:8002"\nhealth_switch.directory = "HOME"\n'
     # Both regions are on loopback here, so the daemon cannot tell its own.
     daemon = 'daemon = { state = "sqlite:HOME/state.db", socket = "HOME/failoverd.sock", failure_domain = "west" }'
     terminal.write("conf.d/test.toml", FAST + pager + daemon)
