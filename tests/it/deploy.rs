@@ -45,7 +45,9 @@ fn alerted_metrics_are_exported() {
 
 /// True if only readiness checks use this IAM action.
 pub fn is_for_readiness(action: &str) -> bool {
-    action.starts_with("iam:") || action.starts_with("rds:DescribeDBProx") || action == "sns:GetTopicAttributes"
+    action.starts_with("iam:")
+        || action.starts_with("rds:DescribeDBProx")
+        || ["rds:DescribeDBParameters", "sns:GetTopicAttributes"].contains(&action)
 }
 
 /// Returns the sorted actions that the shipped IAM policy allows, except those used only by readiness checks. Asserts

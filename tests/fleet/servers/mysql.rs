@@ -134,6 +134,8 @@ impl Mysql {
         let is_mariadb = self.product == Product::Mariadb;
         let mut init = if is_mariadb { command("mariadb-install-db") } else { command(self.product.program()?) };
         init.args(["--no-defaults", "--innodb-use-native-aio=OFF"]).arg(format!("--datadir={}", self.data().display()));
+        // A starting server deletes the temporary tables in its `tmpdir`, also those of another server.
+        init.arg(format!("--tmpdir={}", self.dir().display()));
         init.args(if is_mariadb {
             ["--auth-root-authentication-method=normal", "--skip-test-db", "--innodb-log-file-size=8M"]
         } else {
