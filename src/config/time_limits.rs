@@ -10,7 +10,7 @@ use providers::sdk::prober::TimeLimit;
 impl Loaded {
     /// Returns what the timeout of each of [`Self::probes`] limits.
     pub(crate) fn time_limits(&self) -> Vec<TimeLimit> {
-        let generated = self.database_probes();
+        let generated = self.part_probes();
         let is_set_by_user = |probe: &LoadedProbe| {
             let own = match self.file.probes.get(probe.name.as_str()) {
                 Some(table) => table.timeout,
@@ -22,13 +22,13 @@ impl Loaded {
         self.probes.iter().map(limit).collect()
     }
 
-    /// Returns the probes that the databases of declared services have generated.
-    fn database_probes(&self) -> HashSet<ProbeName> {
+    /// Returns the probes that the databases and the traffic of declared services have generated.
+    fn part_probes(&self) -> HashSet<ProbeName> {
         let mut probes = HashSet::new();
         for scenario in &self.settings.scenarios {
             let service = &scenario.service;
             let Some((parts, regions)) = self.outlines.get(service).zip(scenario.regions.as_ref()) else { continue };
-            for part in parts.iter().filter(|part| matches!(part.role, PartRole::Database { .. })) {
+            for part in parts.iter().filter(|part| matches!(part.role, PartRole::Database { .. } | PartRole::Traffic)) {
                 probes.extend([part.probe(service, &regions.from), part.return_probe(service, &regions.from)]);
             }
         }

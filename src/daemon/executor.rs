@@ -193,7 +193,7 @@ fn unknown_outcome(phase: Phase, reason: &str) -> CallOutcome {
 }
 
 async fn execute(
-    call: StepCall,
+    mut call: StepCall,
     clients: Arc<Clients>,
     authority: Arc<CallAuthority>,
     progress: impl Fn(String, Option<Blocker>) + Send + 'static,
@@ -203,6 +203,7 @@ async fn execute(
         // Nothing was called, and a retry will not help.
         Err(error) => return build_failure_outcome(call.phase, error.to_string()),
     };
+    call.timeout = providers::registry::time_limit(&call);
     let deadline = Instant::now() + call.timeout;
     let context = ActionContext {
         run: Some(call.run.clone()),

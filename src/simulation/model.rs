@@ -139,19 +139,23 @@ impl Model {
 
     /// Returns the settings of the daemon that acts if these regions and zones are lost: this one, or another member.
     pub(super) fn surviving_daemon(&self, settings: &Settings, lost: &[&str]) -> Result<Settings, DaemonLost> {
-        let survives = |domain: &FailureDomain| !lost.iter().any(|place| is_in(domain, place));
         let mut settings = settings.clone();
         let domain = self.layout.daemon_domain(&settings).clone();
+        let mut shortfalls = lost.iter().flat_map(|place| self.layout.shortfalls(&settings, place, &[]));
+        match shortfalls.find(|shortfall| matches!(shortfall, Shortfall::Daemon | Shortfall::Store)) {
+            Some(Shortfall::Daemon) => return Err(DaemonLost::NoSuccessor(domain)),
+            Some(_) => return Err(DaemonLost::NoMajority),
+            None => {}
+        }
+        let survives = |domain: &FailureDomain| !lost.iter().any(|place| is_in(domain, place));
         if !survives(&domain) {
             let own = WitnessSettings { name: settings.name.clone(), domain };
             let mut others = settings.witnesses.iter_mut();
             let successor = others.find(|other| self.layout.members.contains(&other.name) && survives(&other.domain));
+            // Each of several places may leave a member, and all of them together none.
             let successor = successor.ok_or_else(|| DaemonLost::NoSuccessor(own.domain.clone()))?;
             let WitnessSettings { name, domain } = std::mem::replace(successor, own);
             (settings.name, settings.domain) = (name, domain);
-        }
-        if lost.iter().any(|place| self.layout.shortfalls(&settings, place, &[]).contains(&Shortfall::Store)) {
-            return Err(DaemonLost::NoMajority);
         }
         Ok(settings)
     }

@@ -166,7 +166,7 @@ def check_answers(output):
 
 
 def check_proof(output):
-    has(output, "until the failover  ", "switchover to us-east-1  ", "reprotect of us-west-2  ")
+    has(output, "until it is named  ", "until the failover  ", "switchover to us-east-1  ", "reprotect of us-west-2  ")
     assert output.count("lost: 0 of ") == 2
     # The double enforces no policy. So compare: the daemon calls only as the role, and only actions of its policy.
     folder = pathlib.Path(output.split("log are in ")[1].split()[0])

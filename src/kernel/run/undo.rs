@@ -16,17 +16,13 @@ use crate::run::finish::end_run;
 use crate::run::state::activity::CALL_GRACE;
 use crate::run::state::driver::{Driver, UndoAttempt};
 use crate::run::steps::call::urgency;
+use crate::run::steps::call::{APPLY_TIMEOUT, OBSERVE_TIMEOUT};
 use crate::run::steps::outcome::drain_calls;
 use crate::wording::steps::{CallFailure, StepEvidence};
 
 /// Maximum number of calls to undo one step, including observations.
 const MAX_UNDO_CALLS: u32 = 6;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-
-/// Timeout of the observation that precedes a compensation.
-const OBSERVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout of one compensation attempt.
-const UNDO_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Advances an aborting run. Returns true if more progress is possible immediately.
 pub(crate) fn drive_abort(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) -> bool {
@@ -79,7 +75,7 @@ fn drive_undo(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) -> bool {
         return true;
     }
     let (phase, timeout) =
-        if undoing.in_doubt { (Phase::Observe, OBSERVE_TIMEOUT) } else { (Phase::Compensate, UNDO_TIMEOUT) };
+        if undoing.in_doubt { (Phase::Observe, OBSERVE_TIMEOUT) } else { (Phase::Compensate, APPLY_TIMEOUT) };
     let run = cx.journal.run(&driver.run);
     let (step, attempt) = (run.plan.steps[undoing.index].clone(), run.steps[undoing.index].attempts);
     let urgency = urgency(cx.monitor, run, phase);

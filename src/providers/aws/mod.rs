@@ -22,7 +22,7 @@ pub mod secretsmanager;
 mod serving;
 pub mod sns;
 
-pub(crate) use client::call::{ReadOutput, deliver_without_permit, read, read_shared, warm, write};
+pub(crate) use client::call::{PHASE_TIMEOUT, ReadOutput, deliver_without_permit, read, read_shared, warm, write};
 
 #[doc(hidden)]
 pub use local_failover::GRACE as LOCAL_FAILOVER_GRACE;

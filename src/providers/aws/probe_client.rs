@@ -20,7 +20,7 @@ use crate::sdk::clients::budget::OWN_LIMIT;
 use crate::sdk::clients::{Api, Clients, Failure, FailureKind, LimitedApi};
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::stage::{Stage, in_stage};
-use crate::sdk::prober::{ProbeContext, wait_for_budget};
+use crate::sdk::prober::{ProbeContext, distance, wait_for_budget};
 use kernel::model::CauseKind;
 
 /// A probe's client for one AWS region.
@@ -101,6 +101,13 @@ pub(crate) fn to_probe_error(failure: Failure) -> ProbeError {
         FailureKind::Again | FailureKind::Unknown => CauseKind::ControlPlane,
     };
     ProbeError::local(kind, failure.reason)
+}
+
+/// Awaits a read whose result a probe can do without, for half of the time that its attempt has left. The call goes on
+/// after that, so that a later attempt finds its answer.
+pub(crate) async fn if_prompt<T>(deadline: Instant, read: impl Future<Output = T>) -> Option<T> {
+    let time_left = distance::extended(deadline).saturating_duration_since(Instant::now());
+    tokio::time::timeout(time_left / 2, read).await.ok()
 }
 
 /// Awaits a read that a probe shares with steps.

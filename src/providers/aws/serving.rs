@@ -64,7 +64,7 @@ pub(crate) async fn verify_targets(
     evidence: String,
     deadline: Instant,
 ) -> Verified {
-    let needed = usize::try_from(required_count(running, Some(HEALTHY_PERCENT))).unwrap_or_default();
+    let needed = required_count(running, Some(HEALTHY_PERCENT));
     for group in groups {
         let targets = match fetch_targets(clients, region, group, deadline).await {
             Ok(targets) => targets,
@@ -72,8 +72,8 @@ pub(crate) async fn verify_targets(
             Err(_) => continue,
         };
         let count = |state: &str| targets.iter().filter(|target| target["TargetHealth"]["State"] == state).count();
-        let healthy = count("healthy");
-        if healthy < needed && healthy + count("initial") > 0 {
+        let (healthy, starting) = (count("healthy"), count("initial"));
+        if !are_enough(healthy, starting, running) {
             return Verified::NotYet {
                 evidence: format!("{evidence}; {healthy} of the {needed} targets needed are healthy"),
             };
@@ -81,9 +81,27 @@ pub(crate) async fn verify_targets(
     }
     Verified::yes(evidence)
 }
+
+/// True if a growth need not wait for more healthy targets. In a small group the share leaves no room for a bad target,
+/// so one that has failed its check is not waited for: replacing it takes minutes.
+fn are_enough(healthy: usize, starting: usize, running: i32) -> bool {
+    let needed = usize::try_from(required_count(running, Some(HEALTHY_PERCENT))).unwrap_or_default();
+    let all_but_one = usize::try_from(running).unwrap_or_default().saturating_sub(1);
+    healthy >= needed || (starting == 0 && (healthy == 0 || healthy >= all_but_one))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn one_bad_target_holds_no_group() {
+        for (healthy, starting, running, expected) in
+            [(3, 0, 4, true), (3, 1, 4, false), (2, 0, 4, false), (8, 2, 10, true), (7, 0, 10, false), (0, 0, 4, true)]
+        {
+            assert_eq!(are_enough(healthy, starting, running), expected, "{healthy} and {starting} of {running}");
+        }
+    }
 
     #[test]
     fn share_is_rounded_up() {

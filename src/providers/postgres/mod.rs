@@ -14,6 +14,7 @@ mod probe_settings;
 pub(crate) mod quote;
 pub(crate) mod replication;
 pub(crate) mod reprotect;
+pub(crate) mod sessions;
 mod settings;
 pub(crate) mod standby;
 pub(crate) mod survey;

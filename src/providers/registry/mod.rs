@@ -19,6 +19,7 @@ pub mod probes;
 mod receiver;
 pub mod route_probe;
 mod step_action;
+mod time_limit;
 mod workloads;
 
 #[doc(hidden)]
@@ -35,3 +36,4 @@ pub use builder::record_ttl;
 pub use builder::{BuildError, action_facts, build, validate_spec};
 pub use dump_format::require_dump_formats;
 pub use expansion::{possible_actions, touches};
+pub use time_limit::{silence_limit, time_limit};

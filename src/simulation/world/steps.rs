@@ -53,8 +53,8 @@ impl World<'_> {
             .unwrap_or_else(|| Progress { impact: Rc::new(self.impact(call, run, settings)), ..Progress::default() });
         let impact = Rc::clone(&progress.impact);
         let mut own = Call { call, run, behavior: self.behavior(seat, call, run, &impact), progress };
-        let patience =
-            if impact.is_of_part { call.timeout.min(CONNECT_TIMEOUT).saturating_sub(waited) } else { call.timeout };
+        let limit = providers::registry::silence_limit(call);
+        let patience = if impact.is_of_part { limit.min(CONNECT_TIMEOUT).saturating_sub(waited) } else { limit };
         let (reason, hangs) = (NO_RESPONSE.to_owned(), own.behavior == StepBehavior::Hangs);
         let reply = match call.phase {
             Phase::Verify => self.verify(&mut own, waited),

@@ -15,7 +15,8 @@ from moto.rds.models import rds_backends
 from moto.rds.responses import RDSResponse
 from settings import LOCK
 
-LIMITS = {"db_instances": 40, "zones": "abc"}
+# The default quota is 40 instances. This account has had it raised, so that a fleet fits.
+LIMITS = {"db_instances": 10_000, "zones": "abc"}
 # The IAM prefix of each service whose signing name differs.
 PREFIXES = {"monitoring": "cloudwatch"}
 

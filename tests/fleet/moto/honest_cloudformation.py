@@ -15,7 +15,7 @@ from moto.ec2.models.route_tables import RouteTable
 from moto.ec2.models.vpcs import VPC, VPCEndPoint
 from moto.elbv2.models import FakeLoadBalancer, FakeTargetGroup, elbv2_backends
 from moto.rds.exceptions import RDSClientError
-from moto.rds.models import DBInstance, DBInstanceAutomatedBackup, DBSubnetGroup, rds_backends
+from moto.rds.models import DBInstance, DBInstanceAutomatedBackup, DBParameterGroup, DBSubnetGroup, rds_backends
 from moto.rds.responses import RDSResponse
 from moto.route53.models import FakeZone, RecordSet, route53_backends
 
@@ -28,6 +28,9 @@ def create_instance(cls, resource_name, cloudformation_json, account_id, region_
         "Engine": "engine",
         "MultiAZ": "multi_az",
         "StorageType": "storage_type",
+        "StorageEncrypted": "storage_encrypted",
+        "KmsKeyId": "kms_key_id",
+        "DBParameterGroupName": "db_parameter_group_name",
         "PubliclyAccessible": "publicly_accessible",
         "DBSubnetGroupName": "db_subnet_group_name",
         "VPCSecurityGroups": "vpc_security_group_ids",
@@ -44,7 +47,11 @@ def create_instance(cls, resource_name, cloudformation_json, account_id, region_
         given["allocated_storage"] = int(given["allocated_storage"])
     backend = rds_backends[account_id][region_name]
     if "source_db_instance_identifier" in given:
-        return backend.create_db_instance_read_replica(given)
+        # CloudFormation attaches the group after the creation.
+        group = given.pop("db_parameter_group_name", None)
+        replica = backend.create_db_instance_read_replica(given)
+        replica.db_parameter_group_name = group
+        return replica
     instance = backend.create_db_instance(given)
     instance.dbi_resource_id = "db-" + secrets.token_hex(13).upper()
     return instance
@@ -137,6 +144,7 @@ def install():
     DBInstance.delete = delete_instance
     DBSubnetGroup.physical_resource_id = property(lambda self: self.name)
     DBSubnetGroup.delete = delete_subnet_group
+    DBParameterGroup.physical_resource_id = property(lambda self: self.name)
     DBInstanceAutomatedBackup.dbi_resource_id = property(lambda self: self.automated_snapshots[0].dbi_resource_id)
     RDSResponse.delete_db_instance_automated_backup = delete_automated_backup
     VPCEndPoint.delete = delete_endpoint

@@ -134,6 +134,29 @@ def forget_replica(backend, source, instance):
     parent.replicas = [r for r in parent.replicas if r not in names]
 
 
+def check_replica_request(source, region, request):
+    """The combinations that RDS refuses. APIReference/API_CreateDBInstanceReadReplica.html: KmsKeyId, DBParameterGroupName;
+    UserGuide/rds-secrets-manager.html: Limitations; UserGuide/CHAP_Storage.html: gp3 storage, dedicated log volume."""
+    is_remote, size = source.region != region, request.get("allocated_storage") or source.allocated_storage
+    takes_group = source.engine.startswith(("oracle", "db2")) or (source.engine == "mysql" and is_remote)
+    storage, limit = request.get("storage_type"), request.get("max_allocated_storage")
+    has_performance = request.get("iops") or request.get("storage_throughput")
+    rules = [
+        (getattr(source, "manage_master_user_password", False), "The source manages its password in Secrets Manager."),
+        (source.storage_encrypted and is_remote and not request.get("kms_key_id"), "A key of this region is required."),
+        (not source.storage_encrypted and request.get("kms_key_id"), "The source is not encrypted."),
+        (request.get("db_parameter_group_name") and not takes_group, "This engine takes no parameter group here."),
+        (storage in ("io1", "io2") and not request.get("iops"), "This storage type needs Iops."),
+        (storage == "gp2" and has_performance, "This storage type takes no Iops."),
+        (storage == "gp3" and has_performance and int(size) < 400, "Below 400 GiB, gp3 takes no Iops or throughput."),
+        (request.get("dedicated_log_volume") and storage not in ("io1", "io2"), "A log volume needs Provisioned IOPS."),
+        (limit and int(limit) <= int(size), "The maximum storage must be above the allocated storage."),
+    ]
+    for is_refused, message in rules:
+        if is_refused:
+            raise RDSClientError("InvalidParameterCombination", message)
+
+
 def create_read_replica(original):
     """APIReference/API_CreateDBInstanceReadReplica.html: the source must be available, with backups
     enabled, and the identifier new."""
@@ -151,6 +174,7 @@ def create_read_replica(original):
                 "Automated backups are not enabled for this database instance. To enable automated "
                 "backups, use ModifyDBInstance to set the backup retention period to a non-zero value."
             )
+        check_replica_request(source, self.region_name, db_kwargs)
         # The backend comes first, so that moto finds the subnet group in the replica's region.
         replica = original(self, {"backend": self, **db_kwargs})
         # moto copies the source; these belong to each instance alone.
@@ -160,6 +184,7 @@ def create_read_replica(original):
         replica.deletion_protection = bool(db_kwargs.get("deletion_protection"))
         if source.region != self.region_name:
             replica.vpc_security_group_ids = list(db_kwargs.get("vpc_security_group_ids") or [])
+            replica.db_parameter_group_name = db_kwargs.get("db_parameter_group_name")
         replica.dbi_resource_id = "db-" + secrets.token_hex(13).upper()
         replica.availability_zone = db_kwargs.get("availability_zone") or f"{self.region_name}a"
         replica.instance_create_time = replica.created

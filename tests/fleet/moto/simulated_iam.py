@@ -1,13 +1,16 @@
 """A double of IAM's policy simulator, which moto does not have: everything is allowed that a test has not
-denied. It judges no policy; it checks the request and answers in the documented form.
+denied, here or by an unconditional `Deny` of a role's own policy. It judges no other statement; it checks the request and answers in the documented form.
 
 IAM/latest/APIReference/API_SimulatePrincipalPolicy.html: PolicySourceArn and ActionNames are required;
 ResourceArns is `*` where it is left out; each result has EvalActionName, EvalResourceName and
 EvalDecision (`allowed`, `explicitDeny`, `implicitDeny`); error NoSuchEntity, InvalidInput.
 """
 
+import json
+
 from moto.core.responses import ActionResult
 from moto.iam.exceptions import InvalidInput
+from moto.iam.models import iam_backends
 from moto.iam.responses import IamResponse
 
 # Actions that are not allowed, each with its decision.
@@ -20,8 +23,12 @@ def simulate_principal_policy(self):
     resources = self._get_param("ResourceArns", ["*"])
     if not source or not actions:
         raise InvalidInput("PolicySourceArn and ActionNames are required")
+    roles = iam_backends[self.current_account]["aws"].roles.values()
+    policies = [json.loads(text) for role in roles if role.arn == source for text in role.policies.values()]
+    denials = [s for p in policies for s in p["Statement"] if s["Effect"] == "Deny" and "Condition" not in s]
+    decisions = DENIED | {action: "explicitDeny" for denial in denials for action in denial["Action"]}
     results = [
-        {"EvalActionName": action, "EvalResourceName": resource, "EvalDecision": DENIED.get(action, "allowed")}
+        {"EvalActionName": action, "EvalResourceName": resource, "EvalDecision": decisions.get(action, "allowed")}
         for action in actions
         for resource in resources
     ]

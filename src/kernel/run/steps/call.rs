@@ -16,11 +16,12 @@ use crate::run::state::activity::ActivityState;
 use crate::run::state::driver::Driver;
 use crate::run::steps::retry::response_deadline;
 
-/// Maximum duration of an observe call.
-const OBSERVE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum duration of an observe call. It leaves room for several requests to a slow API. The executor gives up much
+/// sooner on a target that is silent.
+pub(crate) const OBSERVE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An apply that has not responded by then has an unknown outcome, unless the call itself does the work.
-const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const APPLY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Minimum timeout of a call, so that a step past its deadline can observe once more before reporting its outcome.
 const MIN_CALL_TIMEOUT: Duration = Duration::from_secs(2);

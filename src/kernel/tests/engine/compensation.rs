@@ -148,7 +148,7 @@ fn unknown_apply_is_observed_before_compensation() {
         if is_applied {
             harness.applied_steps.insert("b".into());
         }
-        harness.run_for(60);
+        harness.run_for(90);
         assert_eq!(harness.changes(), changes, "it stands: {is_applied}");
         assert!(harness.phases("b").starts_with("observe apply observe"), "{}", harness.phases("b"));
         assert_eq!(harness.result(), Some(RunResult::Aborted));

@@ -25,7 +25,7 @@ const SERVICE_NAMES: [&str; 3] = ["auth", "shop", "mail"];
 
 #[test]
 fn simultaneous_failures_run_concurrently_and_count_once() {
-    let mut harness = Harness::settled(service_settings(&SERVICE_NAMES, |_| {}));
+    let mut harness = Harness::settled(service_settings(&SERVICE_NAMES, long_timeouts));
     hang_promotions(&mut harness, &SERVICE_NAMES);
     harness.fail_probes(&SERVICE_NAMES);
     harness.run_for(15);
@@ -35,7 +35,7 @@ fn simultaneous_failures_run_concurrently_and_count_once() {
     let status = harness.engine.status(harness.now);
     assert_eq!((status.runs.len(), status.run.as_ref()), (3, status.runs.first()));
     SERVICE_NAMES.iter().for_each(|name| harness.clear_script(&format!("promote-{name}"), Phase::Apply));
-    harness.run_for(60);
+    harness.run_for(150);
     assert_eq!(completed_runs(&harness), 3, "a limit of one leaves room for one event");
 }
 
@@ -80,7 +80,10 @@ fn restart_resumes_all_runs_and_new_leader_assigns_new_epochs() {
 
 #[test]
 fn concurrent_failovers_respect_limit() {
-    let mut harness = Harness::settled(service_settings(&SERVICE_NAMES, |s| s.failovers_at_once = Some(2)));
+    let mut harness = Harness::settled(service_settings(&SERVICE_NAMES, |s| {
+        long_timeouts(s);
+        s.failovers_at_once = Some(2);
+    }));
     hang_promotions(&mut harness, &SERVICE_NAMES);
     harness.fail_probes(&SERVICE_NAMES);
     harness.run_for(15);
@@ -88,7 +91,7 @@ fn concurrent_failovers_respect_limit() {
     assert_eq!(harness.decision_of("mail"), "hold:failovers_at_once");
     assert!(harness.notices_of(NoticeKind::Holding).is_empty(), "it waits for no person");
     SERVICE_NAMES.iter().for_each(|name| harness.clear_script(&format!("promote-{name}"), Phase::Apply));
-    harness.run_for(60);
+    harness.run_for(150);
     assert_eq!(completed_runs(&harness), 3);
 }
 
@@ -229,7 +232,7 @@ fn change_shared_with_another_run_is_not_undone() {
 
 #[test]
 fn ambiguous_command_lists_active_runs() {
-    let mut harness = Harness::settled(service_settings(&SERVICE_NAMES, |_| {}));
+    let mut harness = Harness::settled(service_settings(&SERVICE_NAMES, long_timeouts));
     hang_promotions(&mut harness, &SERVICE_NAMES);
     harness.fail_probes(&SERVICE_NAMES);
     harness.run_for(15);
@@ -239,7 +242,7 @@ fn ambiguous_command_lists_active_runs() {
     let second = harness.runs()[1].id.clone();
     harness.command(Command::PauseRun { run: second.clone() }).unwrap();
     SERVICE_NAMES.iter().for_each(|name| harness.clear_script(&format!("promote-{name}"), Phase::Apply));
-    harness.run_for(90);
+    harness.run_for(150);
     assert_eq!((completed_runs(&harness), active_services(&harness)), (2, vec!["shop".to_owned()]), "the others go on");
     harness.command(Command::ResumeRun { run: second }).unwrap();
     harness.run_for(90);

@@ -163,14 +163,14 @@ fn manual_run_skips_precheck() {
 
 #[test]
 fn pause_before_first_change_expires_precheck() {
-    let mut harness = Harness::settled(settings());
+    let mut harness = Harness::settled(settings_with(long_timeouts));
     for step in ["fence", "scale"] {
         harness.script_replies(step, Phase::Observe, [Reply::Hang]);
     }
     harness.start_outage();
     harness.run_for(14);
     harness.command(Command::Pause).unwrap();
-    harness.run_for(60);
+    harness.run_for(70);
     harness.end_outage();
     harness.run_for(3);
     harness.command(Command::Resume).unwrap();

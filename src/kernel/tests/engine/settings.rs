@@ -322,3 +322,8 @@ pub fn refused(retryable: bool) -> CallOutcome {
 pub fn unknown() -> CallOutcome {
     CallOutcome::Applied(Applied::Unknown { reason: "timeout after send".into() })
 }
+
+/// Gives each step time for another attempt after a call that has hung.
+pub fn long_timeouts(settings: &mut Settings) {
+    settings.plans.iter_mut().flat_map(|plan| &mut plan.steps).for_each(|step| step.timeout = HumanDuration::secs(300));
+}

@@ -123,12 +123,13 @@ fn recovery_is_notified_once_if_steps_remain() {
         let mut audit = step("audit", &["route"], EffectKind::Call);
         audit.terms.post_recovery = true;
         s.plans[0].steps.push(audit);
+        long_timeouts(s);
     }));
     harness.script_replies("route", Phase::Observe, [Reply::Hang]);
     start_manual_failover(&mut harness);
     harness.run_for(1);
     assert!(harness.notices_of(NoticeKind::RunRecovered).is_empty());
-    harness.run_for(30);
+    harness.run_for(80);
     assert_eq!(harness.result(), Some(RunResult::Done), "{:?}", harness.step_state("route"));
     let notices = harness.notices_of(NoticeKind::RunRecovered);
     assert!(notices.len() == 1 && notices[0].subject.contains("; 1 step follows"), "{notices:?}");

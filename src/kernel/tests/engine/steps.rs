@@ -144,7 +144,9 @@ fn unknown_outcome_is_not_retried_while_state_is_unknown() {
 
 #[test]
 fn hanging_apply_becomes_unknown_outcome() {
-    let mut harness = run_plan(|harness| harness.script_replies("promote", Phase::Apply, [Reply::Hang]));
+    let mut harness = run_plan_with(settings_with(long_timeouts), |harness| {
+        harness.script_replies("promote", Phase::Apply, [Reply::Hang])
+    });
     let call =
         harness.calls.iter().rfind(|call| call.phase == Phase::Apply && call.step.as_str() == "promote").unwrap();
     let (hung_call, timeout) = (call.call, call.timeout);
@@ -157,7 +159,9 @@ fn hanging_apply_becomes_unknown_outcome() {
 /// Without probe results or other events, the engine's scheduled wake-ups are enough to make progress (L2).
 #[test]
 fn hanging_apply_times_out_by_scheduled_wake_up() {
-    let mut harness = run_plan(|harness| harness.script_replies("promote", Phase::Apply, [Reply::Hang]));
+    let mut harness = run_plan_with(settings_with(long_timeouts), |harness| {
+        harness.script_replies("promote", Phase::Apply, [Reply::Hang])
+    });
     let call =
         harness.calls.iter().rfind(|call| call.phase == Phase::Apply && call.step.as_str() == "promote").unwrap();
     let end = harness.now.mono + call.timeout + Duration::from_secs(6);

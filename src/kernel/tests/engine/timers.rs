@@ -10,7 +10,7 @@ use crate::settings::*;
 /// A hanging apply times out and is observed even if no other event arrives.
 #[test]
 fn timer_times_out_hanging_apply() {
-    let mut harness = Harness::settled(settings());
+    let mut harness = Harness::settled(settings_with(long_timeouts));
     harness.script_replies("fence", Phase::Apply, [Reply::Hang]);
     harness.command(failover(REGIONAL)).unwrap();
     assert_eq!(harness.phases("fence"), "observe apply");
@@ -19,14 +19,14 @@ fn timer_times_out_hanging_apply() {
         let wake = harness.engine.next_wake().expect("somebody has to give it up");
         harness.set_time(wake);
         harness.send_event(EngineEvent::Tick);
-        assert!(harness.now.mono.since(start).as_secs() < 60, "{}", harness.phases("fence"));
+        assert!(harness.now.mono.since(start).as_secs() < 150, "{}", harness.phases("fence"));
     }
-    assert_eq!(harness.now.mono.since(start).as_secs(), 35, "30 s for the call, and 5 s more");
+    assert_eq!(harness.now.mono.since(start).as_secs(), 125, "120 s for the call, and 5 s more");
     // The backoff before the second attempt.
     while harness.result().is_none() {
         harness.set_time(harness.engine.next_wake().expect("the run goes on"));
         harness.send_event(EngineEvent::Tick);
-        assert!(harness.now.mono.since(start).as_secs() < 40, "{}", harness.phases("fence"));
+        assert!(harness.now.mono.since(start).as_secs() < 130, "{}", harness.phases("fence"));
     }
     assert_eq!(harness.result(), Some(RunResult::Done));
     assert!(harness.phases("fence").starts_with("observe apply observe"), "{}", harness.phases("fence"));

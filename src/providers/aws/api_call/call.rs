@@ -8,9 +8,10 @@ use serde_json::{Value, json};
 use super::AwsCall;
 use super::pattern::{unmatched_keys, visit_placeholders};
 use super::request::{AwsRequest, apply_edits};
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::client::read_request::ReadRequest;
 use crate::aws::client::signed::{Request, SignedRequest};
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, as_verified, call_deadline};
+use crate::sdk::action::phases::{as_verified, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
@@ -41,7 +42,7 @@ impl Call {
 
     async fn observe_state(&self, context: &ActionContext) -> Result<Observed, Failure> {
         let (AwsCall { look, done_when, busy_when, undo, .. }, deadline) =
-            (&self.params, call_deadline(context, READ_TIMEOUT));
+            (&self.params, call_deadline(context, PHASE_TIMEOUT));
         let request = ReadRequest::from_configured(self.encode(look)?)?;
         let document = match request.fetch(&self.clients, &self.params.region, deadline).await {
             Err(failure) if failure.kind == FailureKind::Missing && self.params.creates => {
@@ -68,7 +69,7 @@ impl Call {
     }
 
     async fn send(&self, context: &ActionContext, request: &AwsRequest) -> ActionResult<Applied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let signed = self.prepare(request, deadline).await?;
         let permit = context.acquire_permit()?;
         signed.send(permit, deadline).await?;
@@ -89,7 +90,7 @@ impl Call {
 impl TryAction for Call {
     async fn warm(&self) {
         let _errors_reported_on_use =
-            (self.clients.aws(&self.params.region, Instant::now() + READ_TIMEOUT).await, self.clients.http(None));
+            (self.clients.aws(&self.params.region, Instant::now() + PHASE_TIMEOUT).await, self.clients.http(None));
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {

@@ -10,8 +10,9 @@ use serde_json::Value;
 
 use super::{ArcRoutingControl, ArcState, control_name};
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::consistency::STALE_READ;
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure, FailureKind, LimitedApi};
 use crate::sdk::failure::WriteFailure;
 use crate::sdk::probe::traffic::{ReadTraffic, Traffic};
@@ -171,14 +172,14 @@ impl ReadTraffic for SetRoutingControls {
 impl TryAction for SetRoutingControls {
     async fn warm(&self) {
         for endpoint in &self.params.endpoints {
-            if let Ok(region) = self.clients.aws(&endpoint.region, Instant::now() + READ_TIMEOUT).await {
+            if let Ok(region) = self.clients.aws(&endpoint.region, Instant::now() + PHASE_TIMEOUT).await {
                 region.routing_control(&endpoint.url);
             }
         }
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
-        let (states, _) = self.read(call_deadline(context, WRITE_TIMEOUT)).await?;
+        let (states, _) = self.read(call_deadline(context, PHASE_TIMEOUT)).await?;
         let evidence = describe_states(&states);
         Ok(if states == self.params.states {
             Observed::Done { evidence }
@@ -188,13 +189,13 @@ impl TryAction for SetRoutingControls {
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let (_, endpoint) = self.read(deadline).await?;
         self.set(context, &self.params.states, &endpoint, deadline).await
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        let (states, _) = self.read(call_deadline(context, WRITE_TIMEOUT)).await?;
+        let (states, _) = self.read(call_deadline(context, PHASE_TIMEOUT)).await?;
         let evidence = describe_states(&states);
         Ok(if states == self.params.states {
             Verified::yes(evidence)
@@ -208,7 +209,7 @@ impl TryAction for SetRoutingControls {
         let Some(states) = states.filter(|states| !states.is_empty()) else {
             return Err(Failure::refused("it is not known what the routing controls were before").into());
         };
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let (current, endpoint) = self.read(deadline).await?;
         if current == states {
             return Ok(Applied::Accepted { evidence: format!("{}, as before", describe_states(&current)) });

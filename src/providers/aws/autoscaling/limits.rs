@@ -1,7 +1,7 @@
 //! The minimum and maximum size of a group, and its size in another region.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use aws_sdk_autoscaling::Client;
 use futures::future::BoxFuture;
@@ -10,10 +10,12 @@ use super::AutoscalingSetDesired;
 use super::listing::has_policy;
 use super::set_desired::SetDesired;
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::sdk::action::autoscaler::release::{ReleaseMinimum, ScaleToMinimum};
 use crate::sdk::action::autoscaler::{Autoscaler, AutoscalerState, Bounds, LIMITS_TAG, WithAutoscalerLimits};
 use crate::sdk::action::capacity_mirror::Scaling;
 use crate::sdk::action::count::Like;
+use crate::sdk::clients::reader::CALL_TIMEOUT;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::failure::WriteFailure;
 use crate::sdk::traits::{ActionContext, AnyAction, Denied};
@@ -74,6 +76,8 @@ impl Group {
 }
 
 impl Autoscaler for Group {
+    const READ_TIMEOUT: Duration = CALL_TIMEOUT;
+    const WRITE_TIMEOUT: Duration = PHASE_TIMEOUT;
     type Handle = ();
 
     async fn find(&self, deadline: Instant) -> Result<Option<AutoscalerState<()>>, Failure> {

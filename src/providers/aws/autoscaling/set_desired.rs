@@ -10,10 +10,11 @@ use serde_json::Value;
 use super::AutoscalingSetDesired;
 use super::listing::find_group;
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::consistency::STALE_READ;
 use crate::aws::serving::{healthy_targets, required_count, verify_targets};
 use crate::sdk::action::autoscaler::{EPOCH_TAG, TAG_TIMEOUT, warn_if_untagged};
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, is_enough};
+use crate::sdk::action::phases::{call_deadline, is_enough};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::failure::{FailureKind, WriteFailure, one_line};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, TryAction};
@@ -188,7 +189,7 @@ impl TryAction for SetDesired {
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
-        let asg = self.fetch_unless_fenced(context, call_deadline(context, READ_TIMEOUT)).await?;
+        let asg = self.fetch_unless_fenced(context, call_deadline(context, PHASE_TIMEOUT)).await?;
         let (group, current) = (&self.params.group, asg.desired_capacity().unwrap_or(-1));
         let (min, max) = (asg.min_size().unwrap_or(0), asg.max_size().unwrap_or(i32::MAX));
         if let Some(reason) = self.find_blocker(&asg) {
@@ -212,7 +213,7 @@ impl TryAction for SetDesired {
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         // A scaling policy or a new minimum may have grown the group since it was observed.
         let asg = self.claim(context, deadline).await?;
         let (current, max) = (asg.desired_capacity().unwrap_or(-1), asg.max_size().unwrap_or(i32::MAX));
@@ -234,7 +235,7 @@ impl TryAction for SetDesired {
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        let deadline = call_deadline(context, READ_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let asg = self.fetch_group(deadline).await?;
         let (capacity, weights) = (asg.desired_capacity().unwrap_or(-1), self.serving_weights(&asg, deadline).await?);
         let healthy = if self.params.healthy_targets { " and healthy targets" } else { "" };
@@ -265,7 +266,7 @@ impl TryAction for SetDesired {
         let Some(desired) = before.get("desired").and_then(Value::as_i64).and_then(|n| i32::try_from(n).ok()) else {
             return Err(Failure::refused("the previous desired capacity is unknown").into());
         };
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let current = self.claim(context, deadline).await?.desired_capacity().unwrap_or(-1);
         if current == desired {
             return Ok(Applied::Accepted { evidence: format!("{desired} instances, as before") });

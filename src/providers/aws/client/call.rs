@@ -1,7 +1,7 @@
 //! Sends SDK requests. A request that changes something consumes a [`Permit`] (S3).
 
 use std::error::Error;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use aws_config::SdkConfig;
 use aws_sdk_rds::config::http::HttpResponse;
@@ -13,6 +13,10 @@ use crate::sdk::clients::reader::{Batching, CALL_TIMEOUT};
 use crate::sdk::clients::{Clients, LimitedApi};
 use crate::sdk::failure::{Failure, WriteFailure};
 use crate::sdk::traits::Permit;
+
+/// The time for all requests of one phase of a step, with their waits for the rate limit. Each request ends after
+/// [`CALL_TIMEOUT`], so a silent API is noticed as early as ever, and a slow one is not taken for silent.
+pub(crate) const PHASE_TIMEOUT: Duration = Duration::from_secs(90);
 
 mod sealed {
     pub(crate) trait Sealed {}
@@ -56,6 +60,7 @@ mark_outputs! {
     #[cfg(feature = "iam")] aws_sdk_iam::operation::get_role::GetRoleOutput,
     #[cfg(feature = "iam")] aws_sdk_iam::operation::list_access_keys::ListAccessKeysOutput,
     #[cfg(feature = "iam")] aws_sdk_iam::operation::simulate_principal_policy::SimulatePrincipalPolicyOutput,
+    aws_sdk_rds::operation::describe_account_attributes::DescribeAccountAttributesOutput,
     aws_sdk_rds::operation::describe_blue_green_deployments::DescribeBlueGreenDeploymentsOutput,
     aws_sdk_rds::operation::describe_db_cluster_snapshots::DescribeDbClusterSnapshotsOutput,
     aws_sdk_rds::operation::describe_db_cluster_parameters::DescribeDbClusterParametersOutput,
@@ -99,7 +104,12 @@ pub(crate) fn read<T: ReadOutput, E: ProvideErrorMetadata + Error + Send + Sync 
     deadline: Instant,
     request: impl Future<Output = Result<T, SdkError<E, HttpResponse>>>,
 ) -> impl Future<Output = Result<T, Failure>> {
-    send(operation, deadline, request)
+    send(operation, request_deadline(deadline), request)
+}
+
+/// Returns the deadline of a request that is sent now, in a phase that ends at `deadline`.
+pub(super) fn request_deadline(deadline: Instant) -> Instant {
+    deadline.min(Instant::now() + CALL_TIMEOUT)
 }
 
 /// Like [`read`], once for all who ask for `key` at the same time. It waits for the rate limit.
@@ -122,6 +132,16 @@ where
 
 /// Sends a request that changes something. Acquire the permit after waiting for the rate limit.
 pub(crate) fn write<T, E: ProvideErrorMetadata + Error + Send + Sync + 'static>(
+    permit: Permit,
+    operation: &str,
+    deadline: Instant,
+    request: impl Future<Output = Result<T, SdkError<E, HttpResponse>>>,
+) -> impl Future<Output = Result<T, WriteFailure>> {
+    write_large(permit, operation, request_deadline(deadline), request)
+}
+
+/// Like [`write()`], for a request that may take until `deadline`, such as an upload.
+pub(crate) fn write_large<T, E: ProvideErrorMetadata + Error + Send + Sync + 'static>(
     permit: Permit,
     operation: &str,
     deadline: Instant,

@@ -12,6 +12,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::Method;
 use serde_json::{Map, Value};
 
+use super::call::request_deadline;
 use super::classify::classify_response;
 use super::endpoint::{Variant, host};
 use super::region::Region;
@@ -212,7 +213,8 @@ impl SignedRequest {
     /// Sends the request, and classifies a failure as for SDK calls.
     pub(super) async fn exchange(self, deadline: Instant) -> Result<Reply, Failure> {
         let (response, headers) =
-            http::send_with_limit(&self.operation, deadline, self.request, MAX_RESPONSE_BYTES).await?;
+            http::send_with_limit(&self.operation, request_deadline(deadline), self.request, MAX_RESPONSE_BYTES)
+                .await?;
         let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
         let value = if response.whole { parse_body(&response.body) } else { None };
         if !response.is_success() {

@@ -13,8 +13,8 @@ use jiff::Timestamp;
 
 use super::series::{Datapoint, to_series};
 use crate::aws;
-use crate::aws::probe_client::{AwsProbeClient, for_probe};
-use crate::sdk::clients::reader::{Answers, Batch, Batching, Reader};
+use crate::aws::probe_client::{AwsProbeClient, if_prompt, to_probe_error};
+use crate::sdk::clients::reader::{Answers, Batch, Batching, CALL_TIMEOUT, Reader};
 use crate::sdk::clients::{Clients, Failure, LimitedApi};
 use crate::sdk::prober::classify::ProbeError;
 use kernel::model::Lag;
@@ -87,7 +87,12 @@ impl LagMetric {
         {
             return Ok(Some(lag));
         }
-        let series = for_probe(self.fetch(clients, region, replica, deadline)).await?;
+        // The age of a datapoint counts as lag, so an earlier one is safe to use while CloudWatch is slow.
+        let earlier = self.reader(clients, region).last_known(replica);
+        let read = self.fetch(clients, region, replica, Instant::now() + CALL_TIMEOUT);
+        let late = || Failure::unknown(format!("{OPERATION}: no answer in time"));
+        let series = if_prompt(deadline, read).await.unwrap_or_else(|| earlier.ok_or_else(late));
+        let series = series.map_err(to_probe_error)?;
         Ok(series.first().and_then(|newest| self.lag(*newest, SystemTime::now())))
     }
 

@@ -2,7 +2,7 @@
 //! <https://docs.aws.amazon.com/autoscaling/application/APIReference/API_RegisterScalableTarget.html>
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use aws_sdk_ecs::Client;
 use aws_sdk_ecs::types::Tag;
@@ -12,12 +12,14 @@ use serde_json::{Value, json};
 use super::EcsUpdateService;
 use super::update_service::UpdateService;
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::client::read_request::ReadRequest;
 use crate::aws::client::signed::{Request, SignedRequest};
 use crate::sdk::action::autoscaler::release::{ReleaseMinimum, ScaleToMinimum};
 use crate::sdk::action::autoscaler::{Autoscaler, AutoscalerState, Bounds, LIMITS_TAG, WithAutoscalerLimits};
 use crate::sdk::action::capacity_mirror::Scaling;
 use crate::sdk::action::count::Like;
+use crate::sdk::clients::reader::CALL_TIMEOUT;
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::failure::WriteFailure;
 use crate::sdk::traits::{ActionContext, AnyAction, Denied};
@@ -104,6 +106,8 @@ fn ignore_untaggable<T>(response: Result<T, Failure>) -> Result<Option<T>, Failu
 }
 
 impl Autoscaler for ScalableTarget {
+    const READ_TIMEOUT: Duration = CALL_TIMEOUT;
+    const WRITE_TIMEOUT: Duration = PHASE_TIMEOUT;
     /// The ARN of the service.
     type Handle = String;
 

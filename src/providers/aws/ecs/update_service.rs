@@ -11,10 +11,11 @@ use super::EcsUpdateService;
 use super::deployment::{Rollout, StartedDeployment, placement_failure, primary_deployment, rollout_status};
 use super::listing::find_service;
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::consistency::STALE_READ;
 use crate::aws::serving::{healthy_targets, required_count, verify_targets};
 use crate::sdk::action::autoscaler::{EPOCH_TAG, TAG_TIMEOUT, warn_if_untagged};
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, is_enough};
+use crate::sdk::action::phases::{call_deadline, is_enough};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::failure::one_line;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
@@ -161,7 +162,7 @@ impl TryAction for UpdateService {
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
-        let deadline = call_deadline(context, READ_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let ecs_service = self.fetch_service(deadline).await?;
         if context.run.is_some() {
             self.check_epoch(context, ecs_service.service_arn().unwrap_or_default(), deadline).await?;
@@ -181,7 +182,7 @@ impl TryAction for UpdateService {
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let ecs_service = self.fetch_service(deadline).await?;
         self.claim(context, ecs_service.service_arn().unwrap_or_default(), deadline).await?;
         let unmet = if self.is_met(ecs_service.desired_count()) { None } else { self.desired };
@@ -192,7 +193,7 @@ impl TryAction for UpdateService {
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        let deadline = call_deadline(context, READ_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let ecs_service = self.fetch_service(deadline).await?;
         let deployments = ecs_service.deployments().len();
         let mut evidence =
@@ -237,7 +238,7 @@ impl TryAction for UpdateService {
         let Some(desired) = before.get("desired").and_then(Value::as_i64).and_then(|n| i32::try_from(n).ok()) else {
             return Err(Failure::refused("the previous desired count is unknown").into());
         };
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let ecs_service = self.fetch_service(deadline).await?;
         self.claim(context, ecs_service.service_arn().unwrap_or_default(), deadline).await?;
         let current = ecs_service.desired_count();

@@ -8,7 +8,8 @@ use serde_json::Value;
 
 use super::EksWaitCluster;
 use crate::aws;
-use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
+use crate::aws::PHASE_TIMEOUT;
+use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Outputs, Verified};
@@ -27,7 +28,7 @@ impl WaitCluster {
     }
 
     async fn fetch_cluster(&self, context: &ActionContext) -> Result<Cluster, Failure> {
-        let deadline = call_deadline(context, READ_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let client = self.clients.paced("eks", &self.params.region, deadline).await?;
         let request = client.api(aws_sdk_eks::Client::new).describe_cluster().name(&self.params.cluster);
         let response = aws::read("eks DescribeCluster", deadline, request.send()).await?;

@@ -10,8 +10,9 @@ use super::ElasticacheFailover;
 use super::membership::fetch_group;
 use super::status::is_serving;
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::consistency::LATE_START;
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
 use kernel::model::{Applied, Observed, Verified};
@@ -128,7 +129,7 @@ impl TryAction for Failover {
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
-        let group = self.fetch_group(call_deadline(context, READ_TIMEOUT)).await?;
+        let group = self.fetch_group(call_deadline(context, PHASE_TIMEOUT)).await?;
         let evidence =
             format!("{} is {}, and its primary is {}", self.params.replication_group, group.status, group.primary);
         if self.has_failed_over(&group) {
@@ -144,7 +145,7 @@ impl TryAction for Failover {
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let name = &self.params.replication_group;
 
         let group = self.fetch_group(deadline).await?;
@@ -177,7 +178,7 @@ impl TryAction for Failover {
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        let group = self.fetch_group(call_deadline(context, READ_TIMEOUT)).await?;
+        let group = self.fetch_group(call_deadline(context, PHASE_TIMEOUT)).await?;
         let evidence =
             format!("{} is {}, and its primary is {}", self.params.replication_group, group.status, group.primary);
         Ok(if self.has_failed_over(&group) && is_serving(&group.status) {

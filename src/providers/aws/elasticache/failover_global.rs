@@ -10,8 +10,9 @@ use super::ElasticacheFailoverGlobal;
 use super::membership::fetch_datastore;
 use super::status::is_settled;
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::consistency::STALE_READ;
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::readiness::database::Question;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
@@ -86,7 +87,7 @@ impl TryAction for FailoverGlobal {
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let GlobalState { status, primary, is_promoted } =
-            self.fetch_global(call_deadline(context, READ_TIMEOUT)).await?;
+            self.fetch_global(call_deadline(context, PHASE_TIMEOUT)).await?;
         let evidence = format!("{} is {status}, and its primary is {primary}", self.params.global_replication_group);
         Ok(match status.as_str() {
             _ if is_promoted && is_settled(&status) => Observed::Done { evidence },
@@ -99,7 +100,7 @@ impl TryAction for FailoverGlobal {
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let ElasticacheFailoverGlobal { region, global_replication_group, replication_group, .. } = &self.params;
 
         if self.fetch_global(deadline).await?.is_promoted {
@@ -121,7 +122,7 @@ impl TryAction for FailoverGlobal {
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         let GlobalState { status, primary, is_promoted } =
-            self.fetch_global(call_deadline(context, READ_TIMEOUT)).await?;
+            self.fetch_global(call_deadline(context, PHASE_TIMEOUT)).await?;
         let evidence = format!("{} is {status}, and its primary is {primary}", self.params.global_replication_group);
         Ok(if is_promoted && is_settled(&status) {
             Verified::yes(evidence)

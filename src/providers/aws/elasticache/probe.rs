@@ -112,8 +112,6 @@ impl Elasticache {
     /// roles are not reported, so the nodes of the first shard are tried in turn. An error leaves the lag unknown.
     /// <https://docs.aws.amazon.com/AmazonElastiCache/latest/dg/CacheMetrics.Redis.html>
     async fn read_lag(&self, group: &ReplicationGroup, deadline: Instant) -> Option<Lag> {
-        let now = Instant::now();
-        let deadline = now + deadline.saturating_duration_since(now) / 2;
         let nodes = group.node_groups().first()?.node_group_members().iter();
         let candidates = nodes.filter(|node| node.current_role().is_none_or(|role| role == "primary"));
         for node in candidates.filter_map(|node| node.cache_cluster_id()) {

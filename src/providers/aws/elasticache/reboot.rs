@@ -9,7 +9,8 @@ use serde_json::Value;
 use super::ElasticacheReboot;
 use super::status::{is_serving, is_unrecoverable};
 use crate::aws;
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::aws::PHASE_TIMEOUT;
+use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
@@ -60,7 +61,7 @@ impl TryAction for Reboot {
 
     /// A reboot in progress is observable, but a finished one is indistinguishable from none.
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
-        let cluster = self.fetch_cluster(call_deadline(context, READ_TIMEOUT)).await?;
+        let cluster = self.fetch_cluster(call_deadline(context, PHASE_TIMEOUT)).await?;
         let evidence = format!("{} is {}", self.params.cluster, cluster_status(&cluster));
         Ok(match cluster_status(&cluster) {
             "rebooting cluster nodes" => Observed::InProgress { evidence },
@@ -71,7 +72,7 @@ impl TryAction for Reboot {
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
 
         let nodes = self.nodes_to_reboot(&self.fetch_cluster(deadline).await?);
         if nodes.is_empty() {
@@ -89,7 +90,7 @@ impl TryAction for Reboot {
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        let cluster = self.fetch_cluster(call_deadline(context, READ_TIMEOUT)).await?;
+        let cluster = self.fetch_cluster(call_deadline(context, PHASE_TIMEOUT)).await?;
         let evidence = format!("{} is {}", self.params.cluster, cluster_status(&cluster));
         Ok(match cluster_status(&cluster) {
             status if is_serving(status) => Verified::yes(evidence),

@@ -7,7 +7,8 @@ use serde_json::Value;
 
 use super::ElasticacheWaitSecondary;
 use super::membership::{Membership, fetch_datastore};
-use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only};
+use crate::aws::PHASE_TIMEOUT;
+use crate::sdk::action::phases::{call_deadline, refuse_read_only};
 use crate::sdk::clients::Clients;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
@@ -37,7 +38,7 @@ impl TryAction for WaitSecondary {
             replication_group: group,
             source_region,
         } = &self.params;
-        let datastore = fetch_datastore(&self.clients, region, global, call_deadline(context, READ_TIMEOUT)).await?;
+        let datastore = fetch_datastore(&self.clients, region, global, call_deadline(context, PHASE_TIMEOUT)).await?;
         let status = datastore.status().unwrap_or("unknown");
         let evidence = match Membership::of(&datastore, region, group) {
             Membership::Detached => {

@@ -10,8 +10,9 @@ use serde_json::{Value, json};
 use super::GlobalacceleratorSetDial;
 use super::settings::API_REGION;
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::consistency::STALE_READ;
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure, LimitedApi};
 use crate::sdk::probe::traffic::{ReadTraffic, Traffic};
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
@@ -97,7 +98,7 @@ impl ReadTraffic for SetDial {
 
 impl TryAction for SetDial {
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
-        let deadline = call_deadline(context, READ_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let dial = self.fetch_dial(deadline).await?;
         let evidence = format!("the dial is at {dial} %");
         if !self.is_desired(dial) {
@@ -111,11 +112,11 @@ impl TryAction for SetDial {
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        self.set(context, f32::from(self.params.percent), call_deadline(context, WRITE_TIMEOUT)).await
+        self.set(context, f32::from(self.params.percent), call_deadline(context, PHASE_TIMEOUT)).await
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        let deadline = call_deadline(context, READ_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let dial = self.fetch_dial(deadline).await?;
         let evidence = format!("the dial is at {dial} %");
         if !self.is_desired(dial) {
@@ -132,7 +133,7 @@ impl TryAction for SetDial {
         let Ok(before) = serde_json::from_value::<f32>(before["percent"].clone()) else {
             return Err(Failure::refused("it is not known where the dial was before").into());
         };
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let dial = self.fetch_dial(deadline).await?;
         if approx_eq(dial, before) {
             return Ok(Applied::Accepted { evidence: format!("the dial is at {dial} %, as before") });

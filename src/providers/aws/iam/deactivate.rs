@@ -9,8 +9,9 @@ use serde_json::Value;
 
 use super::IamDeactivateAccessKey;
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::consistency::STALE_READ;
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
@@ -67,7 +68,7 @@ impl TryAction for DeactivateAccessKey {
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
-        Ok(match self.fetch_status(call_deadline(context, READ_TIMEOUT)).await? {
+        Ok(match self.fetch_status(call_deadline(context, PHASE_TIMEOUT)).await? {
             StatusType::Inactive => Observed::Done { evidence: format!("{} is inactive", self.describe_key()) },
             status => Observed::NotDone {
                 evidence: format!("{} is {}", self.describe_key(), status.as_str()),
@@ -77,7 +78,7 @@ impl TryAction for DeactivateAccessKey {
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let client = self.client(deadline).await?;
         let request = client
             .update_access_key()
@@ -90,7 +91,7 @@ impl TryAction for DeactivateAccessKey {
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        Ok(match self.fetch_status(call_deadline(context, READ_TIMEOUT)).await? {
+        Ok(match self.fetch_status(call_deadline(context, PHASE_TIMEOUT)).await? {
             StatusType::Inactive => Verified::yes(format!("{} is inactive", self.describe_key())),
             status => context.not_under_way(format!("{} is {}", self.describe_key(), status.as_str()), STALE_READ),
         })

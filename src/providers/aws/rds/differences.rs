@@ -1,36 +1,31 @@
-//! Compares an instance with the one whose place it takes, and lists what it lacks.
+//! Describes the settings of an instance, and lists the few in which a standby must not be behind its primary.
 
 use aws_sdk_rds::types::DbInstance;
 
 use crate::aws::rds::placement::Placement;
+use crate::sdk::readiness::description::Property;
 use crate::sdk::readiness::{COMPARED, acceptable_finding};
 use kernel::model::{Aspect, Finding};
 
-/// A setting in which an instance is behind the one that it replaces.
+/// The value of a feature that an instance does not use.
+pub(super) const OFF: &str = "off";
+
+/// A setting with which an instance may not carry the load, or may fail logins or queries.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Difference {
-    /// The name of the setting, such as `storage autoscaling`.
+pub(super) struct Weakness {
+    /// The name of the setting, such as `storage type`.
     pub setting: &'static str,
     /// The value of the instance.
     pub actual: String,
     /// The value of the instance that it replaces.
     pub expected: String,
-    pub impact: Impact,
+    pub aspect: Aspect,
 }
 
-impl Difference {
+impl Weakness {
     /// Returns the finding of readiness. `replica` is the name of the instance or of its cluster.
     pub(super) fn into_finding(self, replica: &str) -> Finding {
-        let Self { setting, actual, expected, impact } = self;
-        let subject = format!("{setting} of {replica}");
-        let aspect = match impact {
-            Impact::Capacity => Aspect::Capacity,
-            Impact::Function => Aspect::Matches,
-            Impact::Operations => {
-                let finding = Finding::ready(subject, Aspect::Matches);
-                return finding.with_measurement("primary", expected).with_measurement("replica", actual);
-            }
-        };
+        let Self { setting, actual, expected, aspect } = self;
         let name = format!("{replica}:{}", setting.to_ascii_lowercase().replace(' ', "-"));
         let problem = if setting == MANAGED_PASSWORD {
             "the secret stays with the primary and goes on rotating, so after a move it stops matching the database \
@@ -39,19 +34,9 @@ impl Difference {
         } else {
             format!("{actual} on the replica, and {expected} on the primary: modify the replica")
         };
-        acceptable_finding(subject, aspect, &name, problem).with_measurement(COMPARED, "with the primary")
+        acceptable_finding(format!("{setting} of {replica}"), aspect, &name, problem)
+            .with_measurement(COMPARED, "with the primary")
     }
-}
-
-/// The consequence of a difference for the clients.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Impact {
-    /// The instance may not carry the load.
-    Capacity,
-    /// Logins or queries may fail.
-    Function,
-    /// Clients do not notice it.
-    Operations,
 }
 
 /// The setting by which RDS keeps the master password in Secrets Manager. The secret belongs to one instance.
@@ -81,10 +66,6 @@ pub(super) fn role_features(db_instance: &DbInstance) -> Vec<&str> {
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/UsingWithRDS.IAMDBAuth.IAMPolicy.html>
 pub(super) fn iam_login_id(db_instance: &DbInstance) -> Option<&str> {
     db_instance.dbi_resource_id().filter(|_| db_instance.iam_database_authentication_enabled() == Some(true))
-}
-
-fn log_exports(db_instance: &DbInstance) -> Vec<&str> {
-    db_instance.enabled_cloudwatch_logs_exports().iter().map(String::as_str).collect()
 }
 
 /// The size of an instance class, in units that only compare classes with each other.
@@ -124,18 +105,13 @@ pub(super) fn capacity_units(class: &str) -> Option<f64> {
     Some(f64::from(ClassSize::parse(class)?.memory) / 8.0)
 }
 
-/// Returns `None` if the class is the same, or larger in some respect and smaller in none.
-fn class_impact(actual: &str, expected: &str) -> Option<Impact> {
+/// True if a class has fewer processors or less memory than another, or is the only burstable one.
+fn is_smaller(actual: &str, expected: &str) -> bool {
     let is_burstable = |class: &str| class.starts_with("db.t");
-    match (ClassSize::parse(actual), ClassSize::parse(expected)) {
-        _ if actual == expected => None,
-        _ if is_burstable(actual) && !is_burstable(expected) => Some(Impact::Capacity),
-        (Some(has), Some(needs)) if has.processors < needs.processors || has.memory < needs.memory => {
-            Some(Impact::Capacity)
-        }
-        (Some(has), Some(needs)) if has.memory > needs.memory => None,
-        _ => Some(Impact::Operations),
-    }
+    let lacks_size = ClassSize::parse(actual)
+        .zip(ClassSize::parse(expected))
+        .is_some_and(|(has, needs)| has.processors < needs.processors || has.memory < needs.memory);
+    lacks_size || (is_burstable(actual) && !is_burstable(expected))
 }
 
 /// Orders the storage types by the performance that they guarantee.
@@ -147,79 +123,94 @@ fn storage_rank(storage_type: &str) -> u8 {
     }
 }
 
-/// Lists the settings in which `instance` is behind `model`. The backup retention is left out, because a replica gets
-/// it only with its promotion.
-pub(super) fn differences(instance: &DbInstance, model: &DbInstance) -> Vec<Difference> {
-    use Impact::{Capacity, Function, Operations};
+/// Lists the settings in which `instance` is too weak to take the place of `model`.
+pub(super) fn weaknesses(instance: &DbInstance, model: &DbInstance) -> Vec<Weakness> {
     let mut found = Vec::new();
-    let mut add = |setting, impact, actual: String, expected: String| {
-        found.push(Difference { setting, actual, expected, impact });
+    let mut add = |setting, aspect, actual: String, expected: String| {
+        found.push(Weakness { setting, actual, expected, aspect });
     };
-
     if let (Some(actual), Some(expected)) = (instance.db_instance_class(), model.db_instance_class())
-        && let Some(impact) = class_impact(actual, expected)
+        && is_smaller(actual, expected)
     {
-        add("class", impact, actual.into(), expected.into());
+        add("class", Aspect::Capacity, actual.into(), expected.into());
     }
     if let (Some(actual), Some(expected)) = (instance.storage_type(), model.storage_type())
-        && actual != expected
-        && storage_rank(actual) <= storage_rank(expected)
+        && storage_rank(actual) < storage_rank(expected)
     {
-        let impact = if storage_rank(actual) < storage_rank(expected) { Capacity } else { Operations };
-        add("storage type", impact, actual.into(), expected.into());
+        add("storage type", Aspect::Capacity, actual.into(), expected.into());
     }
-
-    let amounts: [(_, _, Reader<i32>, _); 4] = [
-        ("allocated storage", Capacity, DbInstance::allocated_storage, " GiB"),
-        ("IOPS", Capacity, DbInstance::iops, ""),
-        ("storage throughput", Capacity, DbInstance::storage_throughput, " MiB/s"),
-        ("storage autoscaling", Operations, autoscaling_limit, " GiB at most"),
-    ];
-    for (setting, impact, read, unit) in amounts {
-        let (actual, expected) = (read(instance).unwrap_or(0), read(model).unwrap_or(0));
-        if actual < expected {
-            // Some storage types report no IOPS or throughput, which does not make them slower.
-            let (impact, actual) =
-                if actual == 0 { (Operations, "not set".to_owned()) } else { (impact, format!("{actual}{unit}")) };
-            add(setting, impact, actual, format!("{expected}{unit}"));
+    for (setting, read, unit) in AMOUNTS {
+        // Some storage types report no IOPS or throughput, which does not make them slower.
+        if let (Some(actual @ 1..), Some(expected)) = (read(instance), read(model))
+            && actual < expected
+        {
+            add(setting, Aspect::Capacity, format!("{actual}{unit}"), format!("{expected}{unit}"));
         }
     }
-
-    let switches: [(_, _, Reader<bool>); 8] = [
-        (MANAGED_PASSWORD, Function, |db_instance| Some(db_instance.master_user_secret().is_some())),
-        ("Enhanced Monitoring", Operations, |db_instance| Some(db_instance.monitoring_interval() > Some(0))),
-        ("IAM database authentication", Function, DbInstance::iam_database_authentication_enabled),
-        ("Multi-AZ", Operations, DbInstance::multi_az),
-        ("deletion protection", Operations, DbInstance::deletion_protection),
-        ("Performance Insights", Operations, DbInstance::performance_insights_enabled),
-        ("tags on snapshots", Operations, DbInstance::copy_tags_to_snapshot),
-        ("dedicated log volume", Operations, DbInstance::dedicated_log_volume),
-    ];
-    for (setting, impact, read) in switches {
+    for (setting, read) in LOGINS {
         if read(model) == Some(true) && read(instance) != Some(true) {
-            add(setting, impact, "off".into(), "on".into());
+            add(setting, Aspect::Matches, OFF.into(), "on".into());
         }
     }
-
-    for (setting, impact, actual, expected) in [
-        ("associated roles", Function, role_features(instance), role_features(model)),
-        ("log exports", Operations, log_exports(instance), log_exports(model)),
-    ] {
-        if expected.iter().any(|entry| !actual.contains(entry)) {
-            let actual = if actual.is_empty() { "none".to_owned() } else { actual.join(", ") };
-            add(setting, impact, actual, expected.join(", "));
-        }
-    }
-
-    // Groups belong to a region, so their names may differ. `parameters` compares their contents.
-    let parameter_group = |db_instance| Placement::from_instance(db_instance, None).parameter_group;
-    if let (None, Some(expected)) = (parameter_group(instance), parameter_group(model)) {
-        add("parameter group", Operations, "the default".into(), expected);
-    }
-    if let (None, Some(expected)) = (custom_option_group(instance), custom_option_group(model)) {
-        add("option group", Operations, "the default".into(), expected.into());
+    let (actual, expected) = (role_features(instance), role_features(model));
+    if expected.iter().any(|feature| !actual.contains(feature)) {
+        let actual = if actual.is_empty() { "none".to_owned() } else { actual.join(", ") };
+        add("associated roles", Aspect::Matches, actual, expected.join(", "));
     }
     found
+}
+
+const AMOUNTS: [(&str, Reader<i32>, &str); 3] = [
+    ("allocated storage", DbInstance::allocated_storage, " GiB"),
+    ("IOPS", DbInstance::iops, ""),
+    ("storage throughput", DbInstance::storage_throughput, " MiB/s"),
+];
+const LOGINS: [(&str, Reader<bool>); 2] = [
+    (MANAGED_PASSWORD, |db_instance| Some(db_instance.master_user_secret().is_some())),
+    ("IAM database authentication", DbInstance::iam_database_authentication_enabled),
+];
+
+/// Describes the settings of an instance. Left out is what differs by nature: names, IDs, zones, keys and groups, which
+/// belong to a region, the windows, and the backup retention, which a replica gets only with its promotion.
+pub(super) fn settings(own: &DbInstance) -> Vec<Property> {
+    let custom = |group: Option<&str>| group.map(|_| "a custom one".to_owned());
+    let sorted = |mut names: Vec<&str>| {
+        names.sort_unstable();
+        Some(names.join(", ")).filter(|names| !names.is_empty())
+    };
+    let domains = own.domain_memberships().iter().map(|_| "a directory");
+    let texts = [
+        ("class", own.db_instance_class.clone()),
+        ("storage type", own.storage_type.clone()),
+        ("storage autoscaling", autoscaling_limit(own).map(|gib| format!("{gib} GiB at most"))),
+        ("port", own.endpoint().and_then(|endpoint| endpoint.port()).map(|port| port.to_string())),
+        ("network type", own.network_type.clone()),
+        ("certificate authority", own.ca_certificate_identifier.clone()),
+        ("license model", own.license_model.clone()),
+        ("character set", own.character_set_name.clone()),
+        ("time zone of the instance", own.timezone.clone()),
+        ("Kerberos", sorted(domains.collect())),
+        ("associated roles", sorted(role_features(own))),
+        ("log exports", sorted(own.enabled_cloudwatch_logs_exports().iter().map(String::as_str).collect())),
+        ("parameter group", custom(Placement::from_instance(own, None).parameter_group.as_deref())),
+        ("option group", custom(custom_option_group(own))),
+    ];
+    let switches = [
+        ("Multi-AZ", own.multi_az),
+        ("encryption", own.storage_encrypted),
+        ("public access", own.publicly_accessible),
+        ("deletion protection", own.deletion_protection),
+        ("minor upgrades", own.auto_minor_version_upgrade),
+        ("Enhanced Monitoring", Some(own.monitoring_interval() > Some(0))),
+        ("Performance Insights", own.performance_insights_enabled),
+        ("tags on snapshots", own.copy_tags_to_snapshot),
+        ("dedicated log volume", own.dedicated_log_volume),
+    ];
+    let switches = switches.into_iter().chain(LOGINS.map(|(name, read)| (name, read(own))));
+    let switches = switches.map(|(name, is_on)| (name, (is_on == Some(true)).then(|| "on".to_owned())));
+    let amounts = AMOUNTS.map(|(name, read, unit)| (name, read(own).map(|amount| format!("{amount}{unit}"))));
+    let all = texts.into_iter().chain(amounts).chain(switches);
+    all.map(|(name, value)| Property::new(name, value.unwrap_or_else(|| OFF.to_owned()))).collect()
 }
 
 #[cfg(test)]
@@ -227,20 +218,21 @@ mod tests {
     use aws_sdk_rds::types::{DbInstanceRole, MasterUserSecret};
 
     use super::*;
+    use crate::sdk::readiness::description::differences;
 
     #[test]
     fn class_is_too_small_if_processors_or_memory_are() {
-        for (actual, expected, impact) in [
-            ("db.m6g.large", "db.m6g.large", None),
-            ("db.r6g.2xlarge", "db.m6g.large", None),
-            ("db.m7g.large", "db.m6g.large", Some(Impact::Operations)),
-            ("db.m6i.metal", "db.m6i.large", Some(Impact::Operations)),
-            ("db.t4g.micro", "db.t4g.small", Some(Impact::Capacity)),
-            ("db.t4g.large", "db.m6g.large", Some(Impact::Capacity)),
-            ("db.m6g.large", "db.r6g.large", Some(Impact::Capacity)),
-            ("db.r6g.8xlarge", "db.r6g.12xlarge", Some(Impact::Capacity)),
+        for (actual, expected, is_too_small) in [
+            ("db.m6g.large", "db.m6g.large", false),
+            ("db.r6g.2xlarge", "db.m6g.large", false),
+            ("db.m7g.large", "db.m6g.large", false),
+            ("db.m6i.metal", "db.m6i.large", false),
+            ("db.t4g.micro", "db.t4g.small", true),
+            ("db.t4g.large", "db.m6g.large", true),
+            ("db.m6g.large", "db.r6g.large", true),
+            ("db.r6g.8xlarge", "db.r6g.12xlarge", true),
         ] {
-            assert_eq!(class_impact(actual, expected), impact, "{actual} for {expected}");
+            assert_eq!(is_smaller(actual, expected), is_too_small, "{actual} for {expected}");
         }
     }
 
@@ -255,10 +247,14 @@ mod tests {
             .associated_roles(DbInstanceRole::builder().feature_name("s3Import").build())
             .enabled_cloudwatch_logs_exports("postgresql");
         let (plain, rich) = (plain.build(), rich.build());
-        let settings: Vec<_> = differences(&plain, &rich).iter().map(|difference| difference.setting).collect();
-        let expected = "storage type, IOPS, storage autoscaling, managed master password, Enhanced Monitoring, \
-                        IAM database authentication, Multi-AZ, associated roles, log exports";
-        assert_eq!(settings.join(", "), expected);
-        assert_eq!(differences(&rich, &plain), []);
+        let weak: Vec<_> = weaknesses(&plain, &rich).iter().map(|weakness| weakness.setting).collect();
+        let expected = "storage type, IOPS, managed master password, IAM database authentication, associated roles";
+        assert_eq!(weak.join(", "), expected);
+        assert_eq!(weaknesses(&rich, &plain), []);
+
+        let sides = [&rich, &plain].map(|side| settings(side).into());
+        let shown: Vec<_> = differences(&sides[0], &sides[1]).iter().map(ToString::to_string).collect();
+        assert_eq!(shown.len(), 9, "{shown:?}");
+        assert!(shown.contains(&"Multi-AZ is on, and off there".to_owned()), "{shown:?}");
     }
 }

@@ -3,15 +3,15 @@
 //! <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/USER_Events.Messages.html>
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use aws_sdk_rds::Client;
 use aws_sdk_rds::types::{Event, SourceType};
 
 use crate::aws;
-use crate::aws::probe_client::{AwsProbeClient, for_probe};
-use crate::sdk::clients::reader::{Answers, Batch, Batching};
+use crate::aws::probe_client::{AwsProbeClient, for_probe, if_prompt};
+use crate::sdk::clients::reader::{Answers, Batch, Batching, CALL_TIMEOUT, Reader};
 use crate::sdk::clients::{Failure, LimitedApi};
 use kernel::model::{CauseKind, ProbeObservation};
 
@@ -34,8 +34,11 @@ impl RepairEvents {
         if denied_at().is_some_and(|at| at.elapsed() < PAUSE_WHEN_DENIED) {
             return false;
         }
-        let now = Instant::now();
-        match for_probe(fetch(account, instance, now + deadline.saturating_duration_since(now) / 2)).await {
+        let (now, key) = (Instant::now(), instance.to_ascii_lowercase());
+        let Some(read) = if_prompt(deadline, for_probe(fetch(account, &key, now + CALL_TIMEOUT))).await else {
+            return reader(account).last_known(&key).unwrap_or(false);
+        };
+        match read {
             Ok(is_open) => is_open,
             Err(error) => {
                 let observation = ProbeObservation::from(error);
@@ -50,11 +53,13 @@ impl RepairEvents {
     }
 }
 
-async fn fetch(account: &AwsProbeClient, instance: &str, deadline: Instant) -> Result<bool, Failure> {
-    let AwsProbeClient { clients, region, .. } = account;
-    let client = clients.aws(region, deadline).await?.api(Client::new);
-    let reader = clients.reader(LimitedApi::aws("rds", region), OPERATION, "", Batching::Always);
-    reader.get(&instance.to_ascii_lowercase(), deadline, client, fetch_batch).await
+fn reader(account: &AwsProbeClient) -> Arc<Reader<bool>> {
+    account.clients.reader(LimitedApi::aws("rds", &account.region), OPERATION, "", Batching::Always)
+}
+
+async fn fetch(account: &AwsProbeClient, key: &str, deadline: Instant) -> Result<bool, Failure> {
+    let client = account.clients.aws(&account.region, deadline).await?.api(Client::new);
+    reader(account).get(key, deadline, client, fetch_batch).await
 }
 
 /// Without an identifier, RDS lists the events of all instances.

@@ -14,6 +14,7 @@ mod part;
 mod placement;
 pub(crate) mod probe;
 mod probe_settings;
+mod quotas;
 mod reconcile;
 mod settings;
 mod status;
@@ -30,6 +31,7 @@ pub use probe_settings::RdsProbe;
 pub use settings::cluster::{RdsPromoteCluster, RdsRestoreCluster};
 pub use settings::cluster_failover::{RdsFailoverCluster, RdsFailoverGlobalCluster, RdsSwitchoverGlobalCluster};
 pub use settings::fence::RdsFence;
+pub(crate) use settings::fence::RdsFenceWithLogin;
 pub use settings::instance::{RdsCreateReadReplica, RdsFailover, RdsStop};
 pub use settings::promote::{RdsPromoteReadReplica, RdsSwitchoverReadReplica};
 pub use settings::rejoin::{RdsRejoin, RdsRejoinCluster, RdsWaitReplica};
@@ -89,7 +91,7 @@ pub(crate) fn build(action: RdsAction, clients: Arc<Clients>) -> Result<Box<dyn 
         RdsAction::SwitchoverReadReplica(params) => {
             Box::new(instance::promote::PromoteReadReplica::switchover(params, clients))
         }
-        RdsAction::Fence(params) => Box::new(instance::fence::Fence { params, clients }),
+        RdsAction::Fence(params) => Box::new(instance::fence::Fence { params, clients, login: None }),
         RdsAction::Rejoin(params) => Box::new(instance::rejoin::Rejoin::new(params, clients)),
         RdsAction::RejoinCluster(params) => Box::new(cluster::rejoin::RejoinCluster { params, clients }),
         RdsAction::WaitReplica(params) => {

@@ -1,4 +1,4 @@
-//! Describes the values that an instance's parameter group sets.
+//! Describes an instance: its version, its settings, and the values that its parameter group sets.
 
 use std::time::Instant;
 
@@ -6,6 +6,7 @@ use aws_sdk_rds::Client;
 use aws_sdk_rds::types::{DbInstance, Parameter};
 
 use super::dependents::all_pages;
+use super::differences::settings;
 use super::placement::Placement;
 use crate::aws;
 use crate::sdk::clients::{Clients, Failure, LimitedApi};
@@ -15,7 +16,7 @@ use crate::sdk::readiness::description::{Description, Difference, Harm, Property
 const TIME_ZONE: [&str; 2] = ["timezone", "time_zone"];
 const DEFAULT: &str = "the default";
 
-/// Lists the values that the owner has set. A default group has none, and is not read.
+/// Of the parameters, it lists those that the owner has set. A default group has none, and is not read.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_DescribeDBParameters.html>
 pub(super) async fn describe(
     clients: &Clients,
@@ -24,7 +25,7 @@ pub(super) async fn describe(
     deadline: Instant,
 ) -> Result<Description, Failure> {
     let version = instance.engine_version().map(|version| Property::new("the engine version", version));
-    let mut description = Description::from(Vec::from_iter(version));
+    let mut description = Description::from(Vec::from_iter(version.into_iter().chain(settings(instance))));
     let Some(group) = &Placement::from_instance(instance, None).parameter_group else { return Ok(description) };
     let (client, api) = (&clients.aws(region, deadline).await?.api(Client::new), &LimitedApi::aws("rds", region));
     let parameters = all_pages(|marker| async move {

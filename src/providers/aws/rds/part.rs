@@ -17,7 +17,7 @@ use kernel::model::HumanDuration;
 const LAST_WRITE: &str = "last-write";
 
 /// Select whether a replica has just heard from its fenced source, and has applied all that the source had then. The
-/// message was sent after the source's last client had gone, because the fence's reboot takes longer than 3 s.
+/// message was sent after the source's last client had gone, because the fence takes longer than 3 s from then on.
 ///
 /// An idle PostgreSQL sends its position after half of `wal_receiver_timeout`, and MySQL a heartbeat after half of
 /// `replica_net_timeout`, once it has no more events.
@@ -37,7 +37,7 @@ const MYSQL_HAS_ALL: &str = "SELECT COUNT(*) FROM performance_schema.replication
 ///
 /// RDS has no switchover for PostgreSQL, MySQL and MariaDB. A switchover fences, waits until the replica has the last
 /// write, and promotes. Writes pause for several minutes. With a `url`, PostgreSQL and MySQL show the last write within
-/// seconds; otherwise CloudWatch takes three to seven minutes for that.
+/// seconds, and PostgreSQL is fenced without a reboot; otherwise CloudWatch takes three to seven minutes.
 ///
 /// The fence replaces the security groups by one without inbound rules, and reboots the instance. Each rejoin leaves a
 /// snapshot and a retired instance, also after a switchover, and AWS bills both. RDS cannot count the writes that only
@@ -160,11 +160,20 @@ impl Part for RdsPart {
             // The lag of an idle PostgreSQL source reaches five minutes.
             Stage::CatchUp => vec![wait("catch-up", Some("7m"))],
             Stage::Fence => {
-                let fence = json!({
+                let mut fence = json!({
                     "region": from.region, "instance": from.settings.instance,
                     "security_group": from.settings.security_group, "if_primary": true,
                 });
-                let fence = PartStep::of("fence", Verb::Fence, fence);
+                // In a switchover the primary answers, and each second of the fence is one without writes.
+                let login =
+                    from.settings.url.as_ref().filter(|_| purpose == Purpose::Switchover && !from.settings.is_mysql());
+                if let Some(url) = login {
+                    (fence["url"], fence["ca_file"]) = (json!(url), json!(from.settings.ca_file));
+                }
+                let mut fence = PartStep::of("fence", Verb::Fence, fence);
+                if login.is_some() {
+                    fence = fence.estimate(seconds(40));
+                }
                 match purpose {
                     // The promotion waits no longer than this, so `check` counts all of it.
                     Purpose::Failover => vec![fence.estimate(seconds(40)).timeout(seconds(40))],

@@ -224,10 +224,13 @@ impl Rds {
                 Ok(DatabaseState::from_instance(&name, &description))
             }
             Target::Cluster(name) => {
-                let description = for_probe(listing::fetch::<DbCluster>(clients, region, name, deadline)).await?;
-                let state = DatabaseState::from_cluster(name, &description);
-                let Some(global) = &self.global_cluster else { return Ok(state) };
-                let global = for_probe(listing::fetch::<GlobalCluster>(clients, region, global, deadline)).await;
+                let cluster = for_probe(listing::fetch::<DbCluster>(clients, region, name, deadline));
+                let Some(global) = &self.global_cluster else {
+                    return Ok(DatabaseState::from_cluster(name, &*cluster.await?));
+                };
+                let global = for_probe(listing::fetch::<GlobalCluster>(clients, region, global, deadline));
+                let (cluster, global) = tokio::join!(cluster, global);
+                let state = DatabaseState::from_cluster(name, &*cluster?);
                 // The cluster exists, so a global database that is not found is no outage.
                 let global = global.map_err(ProbeError::into_local)?;
                 Ok(state.with_membership(name, &Membership::of(&global, region, name)))
@@ -260,8 +263,7 @@ impl Rds {
         if state.replication_problem.is_some() {
             return None;
         }
-        let now = Instant::now();
-        let result = metric.read(&self.account, id, now + deadline.saturating_duration_since(now) / 2).await;
+        let result = metric.read(&self.account, id, deadline).await;
         let failed_before = self.lag_read_failing.swap(result.is_err(), Ordering::Relaxed);
         result.unwrap_or_else(|fault| {
             if let Some(cause) = ProbeObservation::from(fault).cause()

@@ -45,6 +45,18 @@ pub(crate) async fn reconcile<F: Future<Output = ActionResult<Progress>>>(
     }
 }
 
+/// True if RDS has refused to copy a snapshot, because too many copies are under way. A replica in another region
+/// begins as such a copy, so most services of a fleet get this answer at first. The quota of manual snapshots has the
+/// same code, and does not pass by itself.
+/// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/USER_ReadRepl.XRgn.html>
+pub(crate) fn awaits_other_copies(failure: &Failure) -> bool {
+    failure.code.as_deref() == Some("SnapshotQuotaExceeded") && !failure.reason.contains("manual")
+}
+
+pub(crate) fn wait_for_copies(failure: &Failure) -> Progress {
+    Progress::Waiting(format!("it waits for other copies of snapshots to finish: {failure}"))
+}
+
 fn transient_reason(error: ActionError) -> ActionResult<String> {
     match error {
         ActionError::NotSent(failure) | ActionError::Write(WriteFailure(failure))

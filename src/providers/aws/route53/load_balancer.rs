@@ -13,11 +13,12 @@ use super::records::{Route, normalize_name};
 use super::settings::LoadBalancer;
 use super::upsert_alias::Upsert;
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::client::read_request::ReadRequest;
 use crate::aws::client::signed::items;
 use crate::dns::RouteRecordType;
 use crate::sdk::action::last_known;
-use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
+use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::probe::traffic::{is_address, points_to};
 use crate::sdk::readiness::finding_from_failure;
@@ -66,7 +67,7 @@ impl LoadBalancerAlias {
     /// is an error.
     async fn resolve(&self, context: &ActionContext) -> Result<Address, Failure> {
         let Some(stored) = last_known::load(&self.clients, &self.address_name()).await else {
-            return self.fetch_address(call_deadline(context, READ_TIMEOUT)).await;
+            return self.fetch_address(call_deadline(context, PHASE_TIMEOUT)).await;
         };
         match self.fetch_address(call_deadline(context, REFRESH_TIMEOUT)).await {
             Err(failure) if failure.kind != FailureKind::Missing => Ok(stored),
@@ -128,12 +129,12 @@ impl TryAction for LoadBalancerAlias {
     }
 
     async fn try_measure(&self) -> ActionResult<()> {
-        let address = self.fetch_address(Instant::now() + READ_TIMEOUT).await?;
+        let address = self.fetch_address(Instant::now() + PHASE_TIMEOUT).await?;
         Ok(last_known::store(&self.clients, &self.address_name(), address).await?)
     }
 
     async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
-        let address = self.fetch_address(call_deadline(&context.context, READ_TIMEOUT)).await;
+        let address = self.fetch_address(call_deadline(&context.context, PHASE_TIMEOUT)).await;
         let action = address.and_then(|address| self.action_for(address));
         action.map_err(|failure| finding_from_failure(&self.balancer.to_string(), failure))?.try_ready(context).await
     }

@@ -15,8 +15,9 @@ use super::records::{
 };
 use super::settings::RecordScope;
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::consistency::STALE_READ;
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::action::phases::call_deadline;
 use crate::sdk::action::router::Rewrite;
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::failure::WriteFailure;
@@ -161,7 +162,7 @@ impl RecordAction {
         let with_type =
             |sets: &[ResourceRecordSet], record: &RrType| sets.iter().find(|set| set.r#type() == record).cloned();
         // Names are sorted by their rightmost labels first, so the sentinel is listed with the record. That saves one
-        // of the five calls per second that an account may make.
+        // of the few calls per second that an account may make.
         let api = self.open_zone(deadline).await?;
         let Listing { sets: listed, is_complete } = api.list(&self.name).await?;
         let existing = with_name(&listed, &self.name);
@@ -294,7 +295,7 @@ pub(super) struct SentinelRewrite {
 impl Rewrite for SentinelRewrite {
     fn rewrite<'a>(&'a self, context: &'a ActionContext) -> BoxFuture<'a, ActionResult<Applied>> {
         Box::pin(async move {
-            let (records, deadline) = (&self.records, call_deadline(context, WRITE_TIMEOUT));
+            let (records, deadline) = (&self.records, call_deadline(context, PHASE_TIMEOUT));
             let (_, sentinel) = records.fetch_records(deadline).await?;
             let sentinel = sentinel.as_ref().map(Sentinel::parse).transpose()?;
             let value = checked_value(sentinel.as_ref(), SystemTime::now());
@@ -326,7 +327,7 @@ impl TryAction for RecordAction {
 
     async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let record = format!("record {} {}", self.name, self.desired.label());
-        let zone = self.fetch_state(call_deadline(&context.context, READ_TIMEOUT)).await;
+        let zone = self.fetch_state(call_deadline(&context.context, PHASE_TIMEOUT)).await;
         let ZoneState { diff, sets, .. } = zone.map_err(|failure| match failure.kind {
             FailureKind::Missing => Finding::not_ready(format!("zone {}", self.zone), Aspect::Exists, failure.reason),
             _ => finding_from_failure(&record, failure),
@@ -347,7 +348,7 @@ impl TryAction for RecordAction {
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
-        let deadline = call_deadline(context, READ_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let zone = self.fetch_unless_fenced(context, deadline).await?;
         let (diff, before) = (&zone.diff, zone.diff.before.clone());
         if !diff.is_met {
@@ -366,7 +367,7 @@ impl TryAction for RecordAction {
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let zone = self.fetch_unless_fenced(context, deadline).await?;
         let RecordDiff { changes, twin, desired, .. } = &zone.diff;
         if let Some(twin) = twin {
@@ -383,8 +384,8 @@ impl TryAction for RecordAction {
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        let deadline = call_deadline(context, READ_TIMEOUT);
-        // Check the sync status first and on its own, because an account may make only five calls per second. The
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
+        // Check the sync status first and on its own, because an account may make only ten calls per second. The
         // records are read only once the change has reached all servers.
         let in_sync = match self.sync_status(deadline).await.transpose()? {
             Some(false) => return Ok(Verified::NotYet { evidence: format!("{}; the change is pending", self.name) }),
@@ -405,7 +406,7 @@ impl TryAction for RecordAction {
     }
 
     async fn try_compensate(&self, context: &ActionContext, before: &Value) -> ActionResult<Applied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let zone = self.fetch_unless_fenced(context, deadline).await?;
         let changes = self.desired.undo_changes(&zone.sets, before)?;
         if changes.is_empty() {

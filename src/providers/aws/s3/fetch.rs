@@ -11,10 +11,11 @@ use tokio::io::AsyncWriteExt;
 
 use super::{Holds, S3Fetch};
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::consistency::STALE_READ;
 use crate::aws::s3::client::{Object, list_objects, timestamp};
 use crate::postgres::client::dump::{Dump, DumpFormat, HEAD_BYTES};
-use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, check_backup_age};
+use crate::sdk::action::phases::{call_deadline, check_backup_age};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::failure::WriteFailure;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ParameterError, Permit, TryAction};
@@ -251,7 +252,7 @@ impl TryAction for Fetch {
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
-        let deadline = call_deadline(context, READ_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let object = self.select_object(deadline).await?;
         self.check_format(&object, deadline).await?;
         let is_fetched = self.file_matches(&object).await?;
@@ -301,7 +302,7 @@ impl TryAction for Fetch {
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        let deadline = call_deadline(context, READ_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let file = self.params.to.display().to_string();
         let objects = self.list_candidates(deadline).await?;
         // A newer object may have appeared, so search from newest to oldest for the one that was fetched.

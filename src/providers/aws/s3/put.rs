@@ -11,8 +11,10 @@ use serde_json::Value;
 use super::S3Put;
 use super::client::list_objects;
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
+use crate::aws::client::call::write_large;
 use crate::aws::consistency::STALE_READ;
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, single_output};
+use crate::sdk::action::phases::{call_deadline, single_output};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::retention::{Backups, KEPT, keep_backup};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, TryAction};
@@ -60,7 +62,7 @@ impl Put {
     }
 
     async fn list(&self, context: &ActionContext) -> Result<Listing, Failure> {
-        let (S3Put { region, bucket, .. }, deadline) = (&self.params, call_deadline(context, READ_TIMEOUT));
+        let (S3Put { region, bucket, .. }, deadline) = (&self.params, call_deadline(context, PHASE_TIMEOUT));
         let objects = list_objects(&self.clients, region, bucket, &self.params.own_prefix(), deadline).await?;
         let (key, size) = (self.key(context), self.file_size().await?);
         let is_uploaded = match objects.iter().find(|object| object.key == key) {
@@ -75,7 +77,7 @@ impl Put {
     }
 
     async fn upload(&self, context: &ActionContext) -> ActionResult<()> {
-        let (bucket, key, deadline) = (&self.params.bucket, self.key(context), call_deadline(context, WRITE_TIMEOUT));
+        let (bucket, key, deadline) = (&self.params.bucket, self.key(context), call_deadline(context, PHASE_TIMEOUT));
         let client = self.client(deadline).await?;
         let request =
             client.create_multipart_upload().bucket(bucket).key(&key).checksum_algorithm(ChecksumAlgorithm::Crc32);
@@ -87,7 +89,7 @@ impl Put {
             let request = client.abort_multipart_upload().bucket(bucket).key(&key).upload_id(upload);
             let permit = context.acquire_permit()?;
             let _aborted =
-                aws::write(permit, "s3 AbortMultipartUpload", call_deadline(context, WRITE_TIMEOUT), request.send())
+                aws::write(permit, "s3 AbortMultipartUpload", call_deadline(context, PHASE_TIMEOUT), request.send())
                     .await;
         }
         result
@@ -105,7 +107,7 @@ impl Put {
         let request = self.client(deadline).await?.complete_multipart_upload().upload_id(upload);
         let request = request.bucket(&self.params.bucket).key(self.key(context)).multipart_upload(parts.build());
         let permit = context.acquire_permit()?;
-        aws::write(permit, "s3 CompleteMultipartUpload", deadline, request.send()).await?;
+        write_large(permit, "s3 CompleteMultipartUpload", deadline, request.send()).await?;
         Ok(())
     }
 
@@ -130,7 +132,7 @@ impl Put {
             let request = self.client(deadline).await?.upload_part().bucket(&self.params.bucket).key(self.key(context));
             let request = request.upload_id(upload).part_number(number).checksum_algorithm(ChecksumAlgorithm::Crc32);
             let permit = context.acquire_permit()?;
-            let failure = match aws::write(permit, "s3 UploadPart", deadline, request.body(body).send()).await {
+            let failure = match write_large(permit, "s3 UploadPart", deadline, request.body(body).send()).await {
                 Ok(sent) => {
                     let part = CompletedPart::builder().part_number(number).set_e_tag(sent.e_tag);
                     return Ok(part.set_checksum_crc32(sent.checksum_crc32).build());
@@ -167,7 +169,7 @@ impl TryAction for Put {
         let backups = self.list(context).await?.backups;
         let expired = backups.expired(self.params.keep, &self.clients.verified_backups());
         for key in &expired {
-            let deadline = call_deadline(context, WRITE_TIMEOUT);
+            let deadline = call_deadline(context, PHASE_TIMEOUT);
             let request = self.client(deadline).await?.delete_object().bucket(&self.params.bucket).key(*key);
             let permit = context.acquire_permit()?;
             aws::write(permit, "s3 DeleteObject", deadline, request.send()).await?;

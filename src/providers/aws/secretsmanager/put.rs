@@ -9,8 +9,9 @@ use sha2::{Digest, Sha256};
 use super::SecretsmanagerPut;
 use super::edit::edit_json;
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::consistency::STALE_READ;
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::hex;
 use crate::sdk::net::url_host::with_host;
@@ -195,7 +196,7 @@ impl TryAction for Put {
 
     /// Reports a replica even while it has the desired values, since those come from its primary.
     async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
-        let observed = match self.needs_promotion(call_deadline(&context.context, READ_TIMEOUT)).await {
+        let observed = match self.needs_promotion(call_deadline(&context.context, PHASE_TIMEOUT)).await {
             Ok(_) => self.observe(&context.context).await,
             Err(failure) => failure.into_observed(),
         };
@@ -203,7 +204,7 @@ impl TryAction for Put {
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
-        let deadline = call_deadline(context, READ_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let SecretState { version, is_up_to_date, .. } = self.fetch_state(deadline).await?;
         if is_up_to_date {
             return Ok(Observed::Done { evidence: format!("{} is as wanted in version {version}", self.describe()) });
@@ -218,7 +219,7 @@ impl TryAction for Put {
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         // A value that cannot be written must not cost the secret its replication.
         let state = self.fetch_writable(deadline).await?;
         if !self.params.promote_replica || !self.promote(context, deadline).await? {
@@ -230,7 +231,8 @@ impl TryAction for Put {
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        let SecretState { version, is_up_to_date, .. } = self.fetch_state(call_deadline(context, READ_TIMEOUT)).await?;
+        let SecretState { version, is_up_to_date, .. } =
+            self.fetch_state(call_deadline(context, PHASE_TIMEOUT)).await?;
         Ok(if is_up_to_date {
             Verified::yes(format!("{} reads as wanted in version {version}", self.describe()))
         } else {

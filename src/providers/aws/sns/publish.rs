@@ -6,9 +6,10 @@ use serde_json::Value;
 
 use super::SnsPublish;
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::sns::client as sns;
 use crate::aws::sns::client::Message;
-use crate::sdk::action::phases::{WRITE_TIMEOUT, call_deadline};
+use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::Clients;
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, ReadyContext, TryAction};
 use kernel::model::{Applied, Finding, Observed, Verified};
@@ -49,7 +50,7 @@ impl TryAction for Publish {
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let message =
             Message { topic: &self.params.topic, subject: self.params.subject.as_deref(), body: &self.params.message };
         let request = sns::prepare(&self.clients, &self.region, &message, deadline).await?;

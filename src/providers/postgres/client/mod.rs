@@ -25,6 +25,7 @@ use crate::sdk::clients::CONNECT_TIMEOUT;
 use crate::sdk::config::SecretText;
 use crate::sdk::failure::{Failure, FailureKind, WriteFailure, find_cause, format_error_chain};
 use crate::sdk::net::dial::dial;
+use crate::sdk::net::resolver::{LOOKUP_TIMEOUT, Resolver};
 use crate::sdk::net::tls::{TrustStore, VerifyMode};
 use crate::sdk::prober::distance::{self, Allowance, MAX_ALLOWANCE};
 use crate::sdk::traits::{ActionContext, Permit};
@@ -138,6 +139,19 @@ where
 impl Session {
     pub(crate) fn is_open(&self) -> bool {
         !self.client.is_closed()
+    }
+
+    /// True if a new connection to this session's port is refused, or gets no answer for `patience`.
+    pub(crate) async fn is_port_closed(&self, patience: Duration) -> bool {
+        use std::io::ErrorKind::{ConnectionRefused, TimedOut};
+        let ServerEndpoint::Tcp { address, port, .. } = &self.address.place else { return false };
+        // Any other error, such as one of the resolver, says nothing about the port.
+        let Ok(addresses) = Resolver::system().lookup(address, LOOKUP_TIMEOUT).await else { return false };
+        let is_closed = async |ip| match tokio::time::timeout(patience, TcpStream::connect((ip, *port))).await {
+            Ok(connected) => connected.is_err_and(|error| matches!(error.kind(), ConnectionRefused | TimedOut)),
+            Err(_) => true,
+        };
+        !futures::future::join_all(addresses.into_iter().map(is_closed)).await.contains(&false)
     }
 
     /// Opens a session with the same server and login in another database.

@@ -11,6 +11,7 @@ use std::sync::LazyLock;
 
 use self::rows::ProbeRow;
 use self::rows::{ActionRow, Rows};
+use crate::aws::rds::RdsFenceWithLogin;
 use crate::postgres::PostgresRecovery;
 use crate::redis::sentinel::AnnouncedProbe;
 use crate::sdk::config::additions::Added;
@@ -18,7 +19,10 @@ use crate::sdk::config::additions::Addition;
 
 pub(super) static ADDED: LazyLock<Rows> = LazyLock::new(|| {
     let rows = Rows {
-        actions: vec![ActionRow::keys::<PostgresRecovery>("postgres.restore_point_in_time", &["live", "ca_file"])],
+        actions: vec![
+            ActionRow::keys::<PostgresRecovery>("postgres.restore_point_in_time", &["live", "ca_file"]),
+            ActionRow::keys::<RdsFenceWithLogin>("rds.fence", &["url", "ca_file"]),
+        ],
         probes: vec![ProbeRow::of::<AnnouncedProbe>("sentinel", Added::Keys(&["master", "sentinels"]))],
         receivers: vec![],
     };

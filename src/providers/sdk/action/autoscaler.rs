@@ -22,8 +22,6 @@ pub const LIMITS_TAG: &str = "failoverd:limits";
 pub(crate) const EPOCH_TAG: &str = "failoverd:epoch";
 /// Maximum time that scaling waits for that tag to be written.
 pub(crate) const TAG_TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum time that scaling waits for a read of the autoscaler.
-const AUTOSCALER_READ_TIMEOUT: Duration = Duration::from_secs(4);
 /// The attempt from which a step sets its count although the autoscaler is too busy to take new limits.
 const LIMIT_ATTEMPTS: u32 = 3;
 pub(crate) const PLANNED_LIMITS_KEY: &str = "limits in a run";
@@ -92,6 +90,12 @@ pub trait Autoscaler: Send + Sync + 'static {
     type Handle: Send + Sync;
     /// The lowest minimum that the autoscaler accepts.
     const LEAST: i32 = 0;
+    /// Maximum time that scaling waits for a read of the autoscaler.
+    #[doc(hidden)]
+    const READ_TIMEOUT: Duration = Duration::from_secs(4);
+    /// Maximum time that scaling waits for its new limits.
+    #[doc(hidden)]
+    const WRITE_TIMEOUT: Duration = WRITE_TIMEOUT;
 
     /// Reads the autoscaler. Returns `None` if the target has none.
     fn find(
@@ -148,7 +152,7 @@ impl<A: Autoscaler> WithAutoscalerLimits<A> {
         context: &ActionContext,
     ) -> Result<Option<(AutoscalerState<A::Handle>, Bounds)>, Failure> {
         let Some(state) =
-            self.autoscaler.find(call_deadline(context, AUTOSCALER_READ_TIMEOUT.min(context.remaining() / 3))).await?
+            self.autoscaler.find(call_deadline(context, A::READ_TIMEOUT.min(context.remaining() / 3))).await?
         else {
             return Ok(None);
         };
@@ -165,7 +169,7 @@ impl<A: Autoscaler> WithAutoscalerLimits<A> {
         to: Bounds,
     ) -> Result<Result<(), Failure>, Denied> {
         let note = state.note_for(to);
-        self.autoscaler.set(context, &state.handle, to, &note, call_deadline(context, WRITE_TIMEOUT)).await
+        self.autoscaler.set(context, &state.handle, to, &note, call_deadline(context, A::WRITE_TIMEOUT)).await
     }
 
     /// Sets the limits to `to` if they equal one of `from`. Limits that anyone else has set are left alone.
@@ -175,7 +179,7 @@ impl<A: Autoscaler> WithAutoscalerLimits<A> {
         from: [Bounds; 2],
         to: Bounds,
     ) -> Result<Result<(), Failure>, Denied> {
-        match self.autoscaler.find(call_deadline(context, AUTOSCALER_READ_TIMEOUT)).await {
+        match self.autoscaler.find(call_deadline(context, A::READ_TIMEOUT)).await {
             Ok(Some(state)) if state.bounds != to && from.contains(&state.bounds) => {
                 self.set(context, &state, to).await
             }
@@ -290,9 +294,7 @@ impl<A: Autoscaler> Action for WithAutoscalerLimits<A> {
                         .with_measurement(PLANNED_LIMITS_KEY, to),
                 );
                 findings.extend(
-                    self.autoscaler
-                        .rivals(&state.handle, call_deadline(&ready_context.context, AUTOSCALER_READ_TIMEOUT))
-                        .await,
+                    self.autoscaler.rivals(&state.handle, call_deadline(&ready_context.context, A::READ_TIMEOUT)).await,
                 );
             }
             Err(failure) => {

@@ -236,6 +236,12 @@ impl MirroredCapacity {
         }
     }
 
+    /// True if a size that cannot be read counts as a growth that has stalled. A failover then goes on with the size that
+    /// the standby has, once its application is healthy, and pages. A planned move goes on waiting for the size.
+    fn may_keep_size(&self, context: &ActionContext) -> bool {
+        self.like.both_ways && context.run.is_some()
+    }
+
     async fn resolve_action(&self, context: &ActionContext) -> Result<Box<dyn AnyAction>, Failure> {
         // A step keeps its count while measurements continue.
         let key = context.run.as_ref().map(|run| format!("capacity {run} {}", context.step));
@@ -320,6 +326,7 @@ impl Action for MirroredCapacity {
     async fn observe(&self, context: &ActionContext) -> Observed {
         match self.resolve_action(context).await {
             Ok(action) => action.observe(context).await,
+            Err(failure) if self.may_keep_size(context) => Observed::InProgress { evidence: failure.reason },
             Err(failure) => failure.into_observed(),
         }
     }
@@ -334,6 +341,7 @@ impl Action for MirroredCapacity {
     async fn verify(&self, context: &ActionContext) -> Verified {
         match self.resolve_action(context).await {
             Ok(action) => action.verify(context).await,
+            Err(failure) if self.may_keep_size(context) => context.stalled(&failure.reason, "it keeps its own size"),
             Err(failure) => failure.into_verified(),
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! AWS counts by account, service and region. Route 53 and IAM have one endpoint for all regions.
 //! <https://repost.aws/knowledge-center/autoscaling-api-calls-throttled>
-//! <https://docs.aws.amazon.com/Route53/latest/DeveloperGuide/DNSLimitations.html#limits-api-requests>
+//! <https://docs.aws.amazon.com/Route53/latest/DeveloperGuide/throttling-api-requests.html>
 
 use std::num::NonZeroU32;
 use std::time::{Duration, Instant};

@@ -3,6 +3,8 @@
 //! A login with TLS takes six round trips, so a limit for their sum is either too short for a far server or too long
 //! for a hung one. Here each answer gives back the time that it has taken, up to one long round trip. Silence gives
 //! nothing back, and neither do the prompt answers of a server nearby.
+//!
+//! A cloud API that is overloaded answers correctly, and late. A read of it gets the time that its last answer took.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -30,12 +32,19 @@ pub(crate) struct Allowance(Arc<Mutex<State>>);
 struct State {
     last_answer: Instant,
     total: Duration,
+    /// The time for the answers of a slow API, which are awaited side by side.
+    for_slow_api: Duration,
     before_reading: Option<Duration>,
 }
 
 impl Allowance {
     pub(crate) fn start() -> Self {
-        let state = State { last_answer: Instant::now(), total: Duration::ZERO, before_reading: None };
+        let state = State {
+            last_answer: Instant::now(),
+            total: Duration::ZERO,
+            for_slow_api: Duration::ZERO,
+            before_reading: None,
+        };
         Self(Arc::new(Mutex::new(state)))
     }
 
@@ -45,7 +54,8 @@ impl Allowance {
     }
 
     pub(crate) fn total(&self) -> Duration {
-        lock(&self.0).total
+        let state = lock(&self.0);
+        state.total + state.for_slow_api
     }
 
     /// Returns the part that had passed before the first fact was read.
@@ -63,6 +73,14 @@ impl Allowance {
 /// Records that the server has answered.
 pub(crate) fn record_answer() {
     let _has_fixed_limit = ALLOWANCE.try_with(|allowance| allowance.record_answer(Instant::now()));
+}
+
+/// Puts the limit off for a call to an API whose last answer took `usual`.
+pub(crate) fn expect_slow_answer(usual: Duration) {
+    let _has_fixed_limit = ALLOWANCE.try_with(|allowance| {
+        let mut state = lock(&allowance.0);
+        state.for_slow_api = state.for_slow_api.max(usual + usual / 4);
+    });
 }
 
 /// Records that the login is over, and that the facts of a database are read from now on.

@@ -183,7 +183,7 @@ pub(crate) fn harms(
 }
 
 /// Returns the differences, by name.
-fn differences<'a>(primary: &'a Description, standby: &'a Description) -> Vec<Difference<'a>> {
+pub(crate) fn differences<'a>(primary: &'a Description, standby: &'a Description) -> Vec<Difference<'a>> {
     let (own, other) = (primary.by_name(), standby.by_name());
     let names: BTreeSet<&str> = own.keys().chain(other.keys()).copied().collect();
     let difference = |name: &'a str| {

@@ -7,12 +7,13 @@ use aws_sdk_rds::types::{DbCluster, Tag};
 use serde_json::Value;
 
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::consistency::LATE_START;
 use crate::aws::rds::RdsFailoverCluster;
 use crate::aws::rds::api::{fetch_cluster, paced_client, verify_serving};
 use crate::aws::rds::status::{cluster_status, has_writer, is_serving};
 use crate::aws::rds::tags::{FAILOVER_TAG, add_tags, check_epoch, new_tag, sanitize_tag, tag_epoch};
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::failure::WriteFailure;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
@@ -81,7 +82,7 @@ impl TryAction for FailoverCluster {
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
-        let db_cluster = self.fetch_and_check(call_deadline(context, READ_TIMEOUT)).await?;
+        let db_cluster = self.fetch_and_check(call_deadline(context, PHASE_TIMEOUT)).await?;
         let writer = self.writer(&db_cluster);
         let evidence =
             format!("{} is {}, and its writer is {writer}", self.params.cluster, cluster_status(&db_cluster));
@@ -99,7 +100,7 @@ impl TryAction for FailoverCluster {
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
 
         let db_cluster = self.fetch_and_check(deadline).await?;
         if self.has_failed_over(context, &db_cluster) {
@@ -134,7 +135,7 @@ impl TryAction for FailoverCluster {
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        let db_cluster = self.fetch_and_check(call_deadline(context, READ_TIMEOUT)).await?;
+        let db_cluster = self.fetch_and_check(call_deadline(context, PHASE_TIMEOUT)).await?;
         let evidence = format!("the writer of {} is {}", self.params.cluster, self.writer(&db_cluster));
         Ok(if self.has_failed_over(context, &db_cluster) {
             verify_serving(&db_cluster, evidence)

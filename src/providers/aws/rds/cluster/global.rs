@@ -9,10 +9,11 @@ use serde_json::Value;
 use super::membership::find_member;
 use super::secondary::{Secondary, fetch_member};
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::consistency::STALE_READ;
 use crate::aws::rds::api::{fetch_cluster, fetch_global_cluster, paced_client, verify_serving};
 use crate::aws::rds::{RdsFailoverGlobalCluster, RdsSwitchoverGlobalCluster};
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::readiness::database::{Answer, DatabaseCheck, Question, ask};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ParameterError, ReadyContext, TryAction};
@@ -46,6 +47,8 @@ struct GlobalState {
     awaits_resync: bool,
     /// The ARN of the cluster that is promoted.
     target: String,
+    /// The ARNs of the other clusters.
+    others: Vec<String>,
 }
 
 impl MoveGlobalCluster {
@@ -88,6 +91,7 @@ impl MoveGlobalCluster {
             version: listed.engine_version.clone(),
             awaits_resync: target.synchronization_status() == Some(&Synchronization::PendingResync),
             target: target.db_cluster_arn.clone().unwrap_or_default(),
+            others: members.iter().filter(|own| *own != target).filter_map(|own| own.db_cluster_arn.clone()).collect(),
         })
     }
 
@@ -167,6 +171,27 @@ impl MoveGlobalCluster {
         })
     }
 
+    fn former_primary_key(&self, context: &ActionContext) -> String {
+        format!("former primary of {} in {:?}", self.global_cluster, context.run)
+    }
+
+    /// Lets a Serverless cluster that this step has promoted grow as large as the former primary, and returns what to
+    /// add to the evidence. That comes last, because Aurora does not move a cluster that it is modifying, which may take
+    /// minutes. A small database is better than none, so the step is done in any case.
+    async fn grow(&self, context: &ActionContext, global: &GlobalState) -> ActionResult<String> {
+        // After a restart of the daemon, the former primary is known only if there is no third cluster.
+        let only_other = if let [only] = &global.others[..] { Some(only.clone()) } else { None };
+        let former = self.clients.last_change(&self.former_primary_key(context)).or(only_other);
+        // Without an attempt, somebody else has moved it, and the journal has no intent to change it.
+        let Some(former) = former.filter(|_| context.attempt > 0) else { return Ok(String::new()) };
+        let promoted = Secondary { clients: &self.clients, arn: &global.target, primary: &former };
+        Ok(match promoted.grow(context).await {
+            Ok(Some(units)) => format!("; it may now grow to {units} ACU"),
+            Ok(None) => String::new(),
+            Err(error) => format!("; its capacity stays as it is: {}", error.into_failure()?),
+        })
+    }
+
     fn operation_name(&self) -> &'static str {
         if self.allow_data_loss { "failover" } else { "switchover" }
     }
@@ -207,7 +232,7 @@ impl TryAction for MoveGlobalCluster {
     async fn try_ready(&self, ready: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let observed = self.try_observe(&ready.context).await.unwrap_or_else(ActionError::into_observed);
         let mut findings = vec![Question::Promotable.mark(Finding::from_observed(&ready.subject, observed))];
-        let mut check = Check { action: self, deadline: call_deadline(&ready.context, READ_TIMEOUT) };
+        let mut check = Check { action: self, deadline: call_deadline(&ready.context, PHASE_TIMEOUT) };
         findings.extend(ask(&mut check, &ready.subject, &Question::ALL).await);
         if let Ok(global) = self.fetch_global(check.deadline).await
             && let Some(secondary) = self.secondary(&global)
@@ -218,7 +243,7 @@ impl TryAction for MoveGlobalCluster {
     }
 
     async fn try_measure(&self) -> ActionResult<()> {
-        let global = self.fetch_global(Instant::now() + READ_TIMEOUT).await?;
+        let global = self.fetch_global(Instant::now() + PHASE_TIMEOUT).await?;
         if let Some(secondary) = self.secondary(&global) {
             secondary.record_capacity().await?;
         }
@@ -226,7 +251,7 @@ impl TryAction for MoveGlobalCluster {
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
-        let deadline = call_deadline(context, READ_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let global = self.fetch_global(deadline).await?;
         if global.writer != global.target && global.transition.is_none() {
             self.check_target(context, &global, deadline).await?;
@@ -248,18 +273,12 @@ impl TryAction for MoveGlobalCluster {
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
 
         let state = self.fetch_global(deadline).await?;
-        let (Some(secondary), None) = (self.secondary(&state), &state.transition) else {
+        if state.writer == state.target || state.transition.is_some() {
             return Err(Failure::retryable(format!("{} was moved, or is being moved", self.global_cluster)).into());
-        };
-        // A small database is better than none, so the move goes on in any case.
-        let growth = match secondary.grow(context).await {
-            Ok(Some(units)) => format!(", which may now grow to {units} ACU"),
-            Ok(None) => String::new(),
-            Err(error) => format!(", whose capacity stays as it is: {}", error.into_failure()?),
-        };
+        }
         // A switchover must be requested in the old primary's region. A failover does not involve it.
         let writer_region = state.writer.split(':').nth(3).filter(|region| !self.allow_data_loss && !region.is_empty());
         let client = paced_client(&self.clients, writer_region.unwrap_or(&self.region), deadline).await?;
@@ -279,20 +298,24 @@ impl TryAction for MoveGlobalCluster {
             let permit = context.acquire_permit()?;
             aws::write(permit, "rds SwitchoverGlobalCluster", deadline, request.send()).await?;
         }
-        Ok(Applied::Accepted {
-            evidence: format!("RDS accepted the {} to {}{growth}", self.operation_name(), self.cluster),
-        })
+        self.clients.remember_change(&self.former_primary_key(context), &state.writer);
+        Ok(Applied::Accepted { evidence: format!("RDS accepted the {} to {}", self.operation_name(), self.cluster) })
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        let deadline = call_deadline(context, READ_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let global = self.fetch_global(deadline).await?;
         let cluster = fetch_cluster(&self.clients, &self.region, &self.cluster, deadline).await?;
         let evidence = format!("the writer of {} is {}", self.global_cluster, global.writer);
         // Check the cluster too: being listed as the writer does not yet mean that it accepts writes (S6). The old
         // primary may take long to return.
         Ok(if global.writer == global.target {
-            verify_serving(&cluster, evidence)
+            match verify_serving(&cluster, evidence) {
+                Verified::Yes { evidence, outputs } if cluster.serverless_v2_scaling_configuration().is_some() => {
+                    Verified::Yes { evidence: evidence + &self.grow(context, &global).await?, outputs }
+                }
+                verified => verified,
+            }
         } else if global.transition.is_none() && global.status == "available" {
             // A move that Aurora cancels leaves both clusters as they were.
             // <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_FailoverState.html>

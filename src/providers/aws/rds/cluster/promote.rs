@@ -7,12 +7,13 @@ use aws_sdk_rds::types::DbCluster;
 use serde_json::Value;
 
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::consistency::LATE_START;
 use crate::aws::rds::RdsPromoteCluster;
 use crate::aws::rds::api::{fetch_cluster, paced_client, verify_serving};
 use crate::aws::rds::status::{Replication, cluster_status, has_writer, is_serving};
 use crate::aws::rds::tags::{check_epoch, tag_epoch};
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::traits::{Action, ActionContext, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
@@ -73,7 +74,7 @@ impl PromoteCluster {
 impl TryAction for PromoteCluster {
     async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         if let Ok((db_cluster, Some(_))) =
-            self.fetch_state(&context.context, call_deadline(&context.context, READ_TIMEOUT)).await
+            self.fetch_state(&context.context, call_deadline(&context.context, PHASE_TIMEOUT)).await
             && let Some(problem) = Replication::from_cluster(&db_cluster).problem(&self.params.cluster)
         {
             return Ok(vec![Finding::not_ready(&context.subject, Aspect::Fresh, problem)]);
@@ -82,7 +83,7 @@ impl TryAction for PromoteCluster {
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
-        let (db_cluster, upstream) = self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await?;
+        let (db_cluster, upstream) = self.fetch_state(context, call_deadline(context, PHASE_TIMEOUT)).await?;
         let evidence = self.describe(&db_cluster, upstream.as_deref());
         Ok(match (upstream, cluster_status(&db_cluster)) {
             (None, status) if is_serving(status) && has_writer(&db_cluster) => Observed::Done { evidence },
@@ -98,7 +99,7 @@ impl TryAction for PromoteCluster {
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let ((db_cluster, upstream), client) = tokio::try_join!(
             self.fetch_state(context, deadline),
             paced_client(&self.clients, &self.params.region, deadline)
@@ -124,7 +125,7 @@ impl TryAction for PromoteCluster {
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        Ok(match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await? {
+        Ok(match self.fetch_state(context, call_deadline(context, PHASE_TIMEOUT)).await? {
             (db_cluster, None) if has_writer(&db_cluster) => {
                 verify_serving(&db_cluster, self.describe(&db_cluster, None))
             }

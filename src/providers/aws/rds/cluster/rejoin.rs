@@ -8,16 +8,18 @@ use serde_json::Value;
 
 use super::membership::Membership;
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::rds::RdsRejoinCluster;
 use crate::aws::rds::api::{fetch_cluster, fetch_global_cluster, paced_client};
 use crate::aws::rds::backups::MAX_SNAPSHOT_PAGES;
-use crate::aws::rds::reconcile::{Progress, reconcile};
+use crate::aws::rds::reconcile::{Progress, awaits_other_copies, reconcile, wait_for_copies};
 use crate::aws::rds::settings::rejoin::FAILOVER_SNAPSHOT;
 use crate::aws::rds::status::{cluster_status, is_serving};
 use crate::aws::rds::tags::{creation_tags, has_step_tags};
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, single_output};
+use crate::sdk::action::phases::{call_deadline, single_output};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::config::values::arn::region_from_arn;
+use crate::sdk::failure::WriteFailure;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
@@ -38,7 +40,7 @@ enum Next {
 impl RejoinCluster {
     async fn next(&self, context: &ActionContext) -> Result<Next, Failure> {
         let RdsRejoinCluster { region, global_cluster, cluster, source_region } = &self.params;
-        let deadline = call_deadline(context, READ_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let global = fetch_global_cluster(&self.clients, region, global_cluster, deadline).await?;
         let pending = match Membership::of(&global, region, cluster) {
             Membership::Detached => {
@@ -89,7 +91,7 @@ impl RejoinCluster {
             Next::Wait(evidence) => return Ok(Progress::Waiting(evidence)),
             Next::Copy(name) => name,
         };
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let request = paced_client(&self.clients, &self.params.region, deadline)
             .await?
             .copy_db_cluster_snapshot()
@@ -97,7 +99,10 @@ impl RejoinCluster {
             .target_db_cluster_snapshot_identifier(copy_name(&name))
             .set_tags(Some(creation_tags(context, &self.params.cluster, &Default::default())));
         let permit = context.acquire_permit()?;
-        aws::write(permit, "rds CopyDBClusterSnapshot", deadline, request.send()).await?;
+        match aws::write(permit, "rds CopyDBClusterSnapshot", deadline, request.send()).await {
+            Err(WriteFailure(failure)) if awaits_other_copies(&failure) => return Ok(wait_for_copies(&failure)),
+            result => drop(result?),
+        }
         Ok(Progress::Changed(format!("RDS is copying the snapshot rds:{name}")))
     }
 

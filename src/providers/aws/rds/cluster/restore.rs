@@ -10,6 +10,7 @@ use aws_sdk_rds::types::{DbCluster, DbInstance, ServerlessV2ScalingConfiguration
 use serde_json::Value;
 
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::consistency::LATE_START;
 use crate::aws::rds::RdsRestoreCluster;
 use crate::aws::rds::api::{fetch_cluster, find_instance, paced_client, verify_serving};
@@ -19,7 +20,7 @@ use crate::aws::rds::backups::{
 use crate::aws::rds::placement::{Placement, if_readable};
 use crate::aws::rds::status::{cluster_status, instance_status, is_serving, is_unrecoverable};
 use crate::aws::rds::tags::{creation_tags, has_step_tags};
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, check_backup_age};
+use crate::sdk::action::phases::{call_deadline, check_backup_age};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::traits::{Action, ActionContext, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Finding, HumanDuration, Observed, Verified};
@@ -239,7 +240,7 @@ impl RestoreCluster {
         let name = &self.params.cluster;
         // RDS accepts a new instance only once the cluster is available.
         let (db_cluster, client, deadline) = loop {
-            let deadline = call_deadline(context, WRITE_TIMEOUT);
+            let deadline = call_deadline(context, PHASE_TIMEOUT);
             let last_failure = match tokio::try_join!(self.fetch_created(context, deadline), self.client(deadline)) {
                 Ok(((Some(db_cluster), _), client)) if cluster_status(&db_cluster) == "available" => {
                     break (db_cluster, client, deadline);
@@ -281,7 +282,7 @@ impl TryAction for RestoreCluster {
         let strict = Self { params, clients: Arc::clone(&self.clients) };
         let (observed, backup) = tokio::join!(
             strict.observe(&context.context),
-            strict.select_backup(call_deadline(&context.context, READ_TIMEOUT))
+            strict.select_backup(call_deadline(&context.context, PHASE_TIMEOUT))
         );
         let network =
             backup.ok().and_then(|backup| backup.placement.check_network(&self.params.cluster, backup.vpc.as_deref()));
@@ -289,7 +290,7 @@ impl TryAction for RestoreCluster {
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
-        let (name, deadline) = (&self.params.cluster, call_deadline(context, READ_TIMEOUT));
+        let (name, deadline) = (&self.params.cluster, call_deadline(context, PHASE_TIMEOUT));
         let not_done = |evidence| Observed::NotDone { evidence, before: Value::Null };
         Ok(match self.fetch_created(context, deadline).await? {
             (None, _) => {
@@ -307,7 +308,7 @@ impl TryAction for RestoreCluster {
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         if self.fetch_created(context, deadline).await?.0.is_none() {
             let backup = self.select_backup(deadline).await?;
             let client = self.client(deadline).await?;
@@ -317,7 +318,7 @@ impl TryAction for RestoreCluster {
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        Ok(match self.fetch_created(context, call_deadline(context, READ_TIMEOUT)).await {
+        Ok(match self.fetch_created(context, call_deadline(context, PHASE_TIMEOUT)).await {
             Ok((Some(db_cluster), Some(writer))) if is_serving(instance_status(&writer)) => {
                 verify_serving(&db_cluster, describe(&db_cluster, &writer))
             }

@@ -7,12 +7,13 @@ use aws_sdk_rds::types::{DbCluster, ServerlessV2ScalingConfiguration};
 use serde_json::Value;
 
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::consistency::LATE_START;
 use crate::aws::rds::RdsScaleCluster;
 use crate::aws::rds::api::{fetch_cluster, find_instance, paced_client};
 use crate::aws::rds::status::{cluster_status, instance_status, is_serving, is_unrecoverable, parent_cluster};
 use crate::aws::rds::tags::check_epoch;
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
@@ -151,7 +152,7 @@ impl ScaleCluster {
 impl TryAction for ScaleCluster {
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let Difference { changes, is_busy, evidence, .. } =
-            self.diff(context, call_deadline(context, READ_TIMEOUT)).await?;
+            self.diff(context, call_deadline(context, PHASE_TIMEOUT)).await?;
         Ok(match (changes.is_empty(), is_busy) {
             (true, false) => Observed::Done { evidence },
             (true, true) => Observed::InProgress { evidence },
@@ -160,7 +161,7 @@ impl TryAction for ScaleCluster {
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let Difference { engine, changes, .. } = self.diff(context, deadline).await?;
         for (sent, change) in changes.iter().enumerate() {
             match self.send(context, change, engine.clone(), deadline).await {
@@ -177,7 +178,7 @@ impl TryAction for ScaleCluster {
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        Ok(match self.diff(context, call_deadline(context, READ_TIMEOUT)).await {
+        Ok(match self.diff(context, call_deadline(context, PHASE_TIMEOUT)).await {
             Ok(Difference { changes, is_busy: false, evidence, .. }) if changes.is_empty() => Verified::yes(evidence),
             Ok(Difference { is_busy: false, evidence, .. }) => context.not_under_way(evidence, LATE_START),
             Ok(Difference { evidence, .. }) => Verified::NotYet { evidence },

@@ -5,18 +5,19 @@ use std::time::{Duration, Instant};
 use aws_sdk_rds::types::{DbCluster, DbInstance, DbInstanceRole, ServerlessV2ScalingConfiguration};
 
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::rds::api::{fetch_cluster, fetch_instance, paced_client};
-use crate::aws::rds::differences::{Difference, Impact, capacity_units, differences};
+use crate::aws::rds::differences::{Weakness, capacity_units, settings, weaknesses};
 use crate::sdk::action::autoscaler::PLANNED_LIMITS_KEY;
 use crate::sdk::action::last_known;
-use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
+use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::config::values::arn::region_from_arn;
-use crate::sdk::readiness::{COMPARED, NOT_COMPARED};
+use crate::sdk::readiness::description::Comparison;
 use crate::sdk::traits::{ActionContext, ActionResult};
 use kernel::model::{Aspect, Finding};
 
-/// The time that a readiness check or a promotion spends on this, so that a silent region leaves time for the rest.
+/// The time that is spent on the primary, so that a silent region leaves time for the rest.
 const TIMEOUT: Duration = Duration::from_secs(4);
 /// The highest maximum that every engine version accepts. Newer ones accept twice as much.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/AuroraUserGuide/aurora-serverless-v2.how-it-works.html>
@@ -92,8 +93,8 @@ impl Writer {
     /// Lists what it would lack in the place of `primary`.
     fn compare(&self, primary: &Self) -> Vec<Finding> {
         let name = self.cluster.db_cluster_identifier().unwrap_or_default();
-        let found = differences(&self.settings(), &primary.settings());
-        let mut findings: Vec<_> = found.into_iter().map(|difference| difference.into_finding(name)).collect();
+        let found = weaknesses(&self.settings(), &primary.settings());
+        let mut findings: Vec<_> = found.into_iter().map(|weakness| weakness.into_finding(name)).collect();
         let (Some(units), Some(needed)) = (self.units(), primary.units()) else { return findings };
         if units >= needed || !(self.is_serverless() || primary.is_serverless()) {
             return findings;
@@ -106,7 +107,7 @@ impl Writer {
                 .with_measurement("replica", actual)
                 .with_measurement(PLANNED_LIMITS_KEY, format!("up to {needed} ACU"))
         } else {
-            Difference { setting: "class", actual, expected, impact: Impact::Capacity }.into_finding(name)
+            Weakness { setting: "class", actual, expected, aspect: Aspect::Capacity }.into_finding(name)
         });
         findings
     }
@@ -124,15 +125,16 @@ impl Secondary<'_> {
     pub(super) async fn compare(&self, context: &ActionContext) -> Vec<Finding> {
         let deadline = call_deadline(context, TIMEOUT.min(context.remaining() / 2));
         let fetch = |arn| Writer::fetch(self.clients, arn, deadline);
-        let summary = Finding::ready(format!("settings of {}", name_of(self.arn)), Aspect::Matches);
-        match futures::try_join!(fetch(self.arn), fetch(self.primary)) {
-            Ok((secondary, primary)) => {
-                let mut findings = secondary.compare(&primary);
-                findings.push(summary.with_measurement(COMPARED, "its class and features"));
-                findings
-            }
-            Err(failure) => vec![summary.with_measurement(NOT_COMPARED, &failure.reason)],
-        }
+        let subject = &format!("settings of {}", name_of(self.arn));
+        let (secondary, primary) = tokio::join!(fetch(self.arn), fetch(self.primary));
+        let mut findings = match (&secondary, &primary) {
+            (Ok(secondary), Ok(primary)) => secondary.compare(primary),
+            _ => Vec::new(),
+        };
+        let describe = |side: Result<Writer, Failure>| side.map(|side| settings(&side.settings()).into());
+        let comparison = Comparison { subject, aspect: Aspect::Matches, harm_of: |_| None };
+        findings.extend(comparison.findings(describe(primary), describe(secondary)));
+        findings
     }
 
     fn capacity_name(&self) -> String {
@@ -145,7 +147,7 @@ impl Secondary<'_> {
 
     /// Stores the primary's size for a time at which its region is lost.
     pub(super) async fn record_capacity(&self) -> Result<(), Failure> {
-        let deadline = Instant::now() + READ_TIMEOUT;
+        let deadline = Instant::now() + PHASE_TIMEOUT;
         if !self.has_capacity_range(deadline).await? {
             return Ok(());
         }
@@ -158,13 +160,12 @@ impl Secondary<'_> {
     /// whatever waits for the maintenance window.
     /// <https://docs.aws.amazon.com/AmazonRDS/latest/AuroraUserGuide/aurora-serverless-v2-administration.html>
     pub(super) async fn grow(&self, context: &ActionContext) -> ActionResult<Option<f64>> {
-        let deadline = call_deadline(context, TIMEOUT);
-        if !self.has_capacity_range(deadline).await? {
-            return Ok(None);
-        }
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let needed = match last_known::load(self.clients, &self.capacity_name()).await {
             Some(stored) => stored,
-            None => Writer::fetch(self.clients, self.primary, deadline).await?.units_of_successor(),
+            None => {
+                Writer::fetch(self.clients, self.primary, call_deadline(context, TIMEOUT)).await?.units_of_successor()
+            }
         };
         let secondary = Writer::fetch(self.clients, self.arn, deadline).await?;
         if !secondary.is_serverless() || secondary.units() >= needed {

@@ -7,12 +7,13 @@ use aws_sdk_rds::types::DbInstance;
 use serde_json::Value;
 
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::consistency::LATE_START;
 use crate::aws::rds::RdsCreateReadReplica;
 use crate::aws::rds::api::{find_instance, instance_outputs, paced_client};
 use crate::aws::rds::status::{Replication, instance_status, is_same_instance, is_serving, is_unrecoverable};
 use crate::aws::rds::tags::creation_tags;
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::config::values::arn::{Partition, region_from_arn};
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
@@ -32,7 +33,7 @@ impl CreateReadReplica {
     }
 
     async fn find(&self, context: &ActionContext) -> Result<Option<DbInstance>, Failure> {
-        find_instance(&self.clients, &self.params.region, &self.params.instance, call_deadline(context, READ_TIMEOUT))
+        find_instance(&self.clients, &self.params.region, &self.params.instance, call_deadline(context, PHASE_TIMEOUT))
             .await
     }
 
@@ -108,7 +109,7 @@ impl TryAction for CreateReadReplica {
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let client = paced_client(&self.clients, &self.params.region, deadline).await?;
         let RdsCreateReadReplica { region, instance, source, kms_key, .. } = &self.params;
         let presigned_url =

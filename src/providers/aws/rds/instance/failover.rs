@@ -8,12 +8,13 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::consistency::LATE_START;
 use crate::aws::rds::RdsFailover;
 use crate::aws::rds::api::{fetch_instance, instance_outputs, paced_client};
 use crate::aws::rds::status::{instance_status, is_serving, is_unrecoverable, parent_cluster};
 use crate::aws::rds::tags::{FAILOVER_TAG, add_tags, check_epoch, epoch_tag, new_tag, sanitize_tag, tag_value};
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
@@ -172,7 +173,7 @@ impl TryAction for Failover {
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
-        let deadline = call_deadline(context, READ_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let db_instance = self.fetch_standalone(deadline).await?;
         Ok(match self.progress(context, &db_instance, deadline).await? {
             Stage::Completed(evidence) => Observed::Done { evidence },
@@ -193,7 +194,7 @@ impl TryAction for Failover {
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
 
         let db_instance = self.fetch_standalone(deadline).await?;
         check_epoch(context, &self.params.instance, db_instance.tag_list())?;
@@ -220,7 +221,7 @@ impl TryAction for Failover {
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        let deadline = call_deadline(context, READ_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let db_instance = self.fetch_standalone(deadline).await?;
         let progress = self.progress(context, &db_instance, deadline).await?;
         Ok(match progress {

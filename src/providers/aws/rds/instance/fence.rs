@@ -1,5 +1,6 @@
-//! `rds.fence`: replaces the security groups, then reboots. A tag records each stage, so that a restart resumes it.
+//! `rds.fence`: replaces the security groups, then ends the open connections. A tag records each stage, so that a restart resumes it.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -8,10 +9,10 @@ use aws_sdk_rds::types::DbInstance;
 use serde_json::Value;
 
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::client::read_request::ReadRequest;
 use crate::aws::client::signed::{Request, items};
 use crate::aws::consistency::STALE_READ;
-use crate::aws::rds::RdsFence;
 use crate::aws::rds::api::{fetch_instance, paced_client};
 use crate::aws::rds::placement::attached_groups;
 use crate::aws::rds::settings::fence::DEFAULT_FENCE_GROUP;
@@ -19,21 +20,72 @@ use crate::aws::rds::status::{
     Availability, availability, instance_status, is_serving, is_unrecoverable, parent_cluster, replication_source,
 };
 use crate::aws::rds::tags::{FENCE_TAG, add_tags, check_epoch, epoch_tag, new_tag, tag_value};
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::aws::rds::{RdsFence, RdsFenceWithLogin};
+use crate::postgres::client::{Session, connect};
+use crate::postgres::sessions;
+use crate::sdk::action::added::AddedAction;
+use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure, FailureKind};
+use crate::sdk::config::SecretText;
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::fields::Fields;
+use crate::sdk::config::path::Path;
 use crate::sdk::failure::WriteFailure;
-use crate::sdk::traits::{ActionContext, ActionError, ActionResult, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use crate::sdk::traits::{ActionContext, ActionError, ActionResult, AnyAction, ParameterError, TryAction};
+use crate::{Parameters, Requirements};
+use kernel::model::{Applied, Observed, Syntax, Verified};
 
 /// The stages that the tag's first word records. The former security groups follow it.
 const ISOLATING: &str = "isolating";
+/// No connection is left, after a reboot or because a login has ended them all.
 const REBOOTED: &str = "rebooted";
+/// The time for the login, after which a reboot is the quicker way.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval between checks that the security group has taken effect.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Fence {
     pub params: RdsFence,
     pub clients: Arc<Clients>,
+    pub login: Option<Login>,
+}
+
+/// A login to PostgreSQL on the instance.
+pub(crate) struct Login {
+    url: SecretText,
+    ca_file: Option<PathBuf>,
+}
+
+impl AddedAction for RdsFenceWithLogin {
+    fn parameters(&self) -> &dyn Parameters {
+        &self.released
+    }
+
+    fn parameters_mut(&mut self) -> &mut dyn Parameters {
+        &mut self.released
+    }
+
+    /// The database is not among them: the fence works without it.
+    fn needs(&self) -> Requirements {
+        Requirements::for_parameters(&self.released, None)
+    }
+
+    fn check_added_keys(&self, at: &Path, report: &mut Report<'_>) {
+        if let Some(url) = &self.url {
+            Fields::new(report, at)
+                .url("url", url, &["postgresql", "postgres"])
+                .file("ca_file", self.ca_file.as_deref());
+        }
+    }
+
+    fn syntax_at(&self, pointer: &str) -> Option<Syntax> {
+        if pointer == "/url" { Some(Syntax::Url) } else { self.released.syntax(pointer) }
+    }
+
+    fn build(&self, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, ParameterError> {
+        let login = self.url.clone().map(|url| Login { url, ca_file: self.ca_file.clone() });
+        Ok(Box::new(Fence { params: self.released.clone(), clients, login }))
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -88,7 +140,7 @@ impl Fence {
         };
         let instance = db_instance.db_instance_identifier().unwrap_or_default().to_owned();
         let params = RdsFence { region: region.to_owned(), instance, security_group, if_primary: false };
-        let fence = Self { params, clients: Arc::clone(clients) };
+        let fence = Self { params, clients: Arc::clone(clients), login: None };
         match fence.check_group(context, db_instance).await {
             Ok(_) => Ok(Some(fence)),
             // The tag outlives a fence, and this group lets clients in: a person has chosen it since.
@@ -99,7 +151,7 @@ impl Fence {
 
     async fn fetch(&self, context: &ActionContext) -> Result<DbInstance, Failure> {
         let RdsFence { region, instance, .. } = &self.params;
-        fetch_instance(&self.clients, region, instance, call_deadline(context, READ_TIMEOUT)).await
+        fetch_instance(&self.clients, region, instance, call_deadline(context, PHASE_TIMEOUT)).await
     }
 
     /// With `if_primary`, returns the evidence that an instance takes no writes even without a fence.
@@ -143,7 +195,7 @@ impl Fence {
     /// that would let clients in, or that RDS would refuse.
     /// <https://docs.aws.amazon.com/AWSEC2/latest/APIReference/API_DescribeSecurityGroups.html>
     async fn check_group(&self, context: &ActionContext, db_instance: &DbInstance) -> Result<Option<String>, Failure> {
-        let (configured, deadline) = (&self.params.security_group, call_deadline(context, READ_TIMEOUT));
+        let (configured, deadline) = (&self.params.security_group, call_deadline(context, PHASE_TIMEOUT));
         let request = if configured.is_empty() {
             ReadRequest::find_security_group(DEFAULT_FENCE_GROUP, vpc(db_instance))
         } else {
@@ -182,7 +234,7 @@ impl Fence {
     /// Creates the default group. A new group has no inbound rules.
     /// <https://docs.aws.amazon.com/AWSEC2/latest/APIReference/API_CreateSecurityGroup.html>
     async fn create_group(&self, context: &ActionContext, db_instance: &DbInstance) -> ActionResult<String> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let mut input = vec![
             ("GroupName", DEFAULT_FENCE_GROUP),
             ("GroupDescription", "Fences databases. Do not add inbound rules."),
@@ -218,7 +270,7 @@ impl Fence {
         stage: &str,
         former: &[String],
     ) -> ActionResult<()> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let client = self.client(deadline).await?;
         let tags = vec![new_tag(FENCE_TAG, format!("{stage} {}", former.join(" ")).trim_end()), epoch_tag(context)];
         let permit = context.acquire_permit()?;
@@ -229,7 +281,7 @@ impl Fence {
     }
 
     async fn set_groups(&self, context: &ActionContext, groups: Vec<String>) -> ActionResult<()> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         // Security groups change at once. `ApplyImmediately` would also trigger all changes pending for the maintenance
         // window.
         let request = self
@@ -271,10 +323,11 @@ impl Fence {
             None => self.create_group(context, &db_instance).await?,
         };
         let group = Some(id.as_str());
-        let found = stage(&db_instance, group);
+        let (found, mut session) = (stage(&db_instance, group), None);
         match found {
             Stage::Rebooting | Stage::Fenced => return Ok(self.evidence(&db_instance, group)),
             Stage::Open => {
+                session = self.log_in(context).await;
                 self.record_stage(
                     context,
                     &db_instance,
@@ -287,8 +340,8 @@ impl Fence {
             Stage::Isolating | Stage::Isolated => {}
         }
         let isolated = format!("{} has only the security group {id}", self.params.instance);
-        match self.reboot(context, group).await {
-            Ok(()) => Ok(format!("{isolated}, and RDS is rebooting it")),
+        match self.end_connections(context, group, session).await {
+            Ok(how) => Ok(format!("{isolated}, and {how}")),
             // This attempt has changed nothing, and no later one would get further.
             Err(ActionError::Write(WriteFailure(failure)))
                 if found != Stage::Open && failure.kind.before_sending() != FailureKind::Again =>
@@ -299,15 +352,44 @@ impl Fence {
         }
     }
 
-    /// Ends the open connections of an instance that has been given the fence's group.
-    async fn reboot(&self, context: &ActionContext, group: Option<&str>) -> ActionResult<()> {
+    /// Opens the session that outlasts the change of the security groups.
+    async fn log_in(&self, context: &ActionContext) -> Option<Session> {
+        let Login { url, ca_file } = self.login.as_ref()?;
+        let session = connect(url, ca_file.as_deref(), call_deadline(context, LOGIN_TIMEOUT)).await;
+        session.inspect_err(|failure| tracing::warn!("{} is fenced by a reboot: {failure}", self.params.instance)).ok()
+    }
+
+    /// Ends the open connections of an instance that has been given the fence's group, and says how.
+    async fn end_connections(
+        &self,
+        context: &ActionContext,
+        group: Option<&str>,
+        session: Option<Session>,
+    ) -> ActionResult<&'static str> {
         let db_instance = self.wait_until_isolated(context, group).await?;
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        if let Some(session) = session {
+            match sessions::end_others(context, &session).await {
+                Ok(()) => {
+                    self.record_stage(context, &db_instance, REBOOTED, &parse_fence_tag(&db_instance).1).await?;
+                    let _only_saves_time = sessions::wake_replicas(context, &session).await;
+                    return Ok("its sessions were ended");
+                }
+                Err(error) => {
+                    tracing::warn!("{} is fenced by a reboot: {}", self.params.instance, error.into_failure()?)
+                }
+            }
+        }
+        self.reboot(context, &db_instance).await?;
+        Ok("RDS is rebooting it")
+    }
+
+    async fn reboot(&self, context: &ActionContext, db_instance: &DbInstance) -> ActionResult<()> {
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let request = self.client(deadline).await?.reboot_db_instance().db_instance_identifier(&self.params.instance);
         let permit = context.acquire_permit()?;
         aws::write(permit, "rds RebootDBInstance", deadline, request.send()).await?;
         // Written after the reboot: a crash in between causes a second reboot, never a missing one.
-        let recorded = self.record_stage(context, &db_instance, REBOOTED, &parse_fence_tag(&db_instance).1).await;
+        let recorded = self.record_stage(context, db_instance, REBOOTED, &parse_fence_tag(db_instance).1).await;
         recorded.map_err(ActionError::after_write)
     }
 

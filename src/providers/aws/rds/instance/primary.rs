@@ -4,14 +4,15 @@ use std::time::{Duration, Instant};
 
 use aws_sdk_rds::types::DbInstance;
 
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::rds::api::fetch_instance;
 use crate::aws::rds::dependents::{ProxyTarget, fetch_proxy_targets, proxies_of};
-use crate::aws::rds::differences::{differences, iam_login_id};
+use crate::aws::rds::differences::{iam_login_id, weaknesses};
 use crate::aws::rds::parameters::{describe, harm_of};
 use crate::aws::rds::settings::rejoin::{RETIRED, derived_name};
 use crate::aws::rds::tags::backup_retention;
 use crate::sdk::action::last_known;
-use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
+use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::config::values::arn::region_from_arn;
 use crate::sdk::readiness::description::Comparison;
@@ -55,7 +56,7 @@ impl<'a> Primary<'a> {
 
     /// Stores the backup retention for a promotion.
     pub(super) async fn record_retention(&self) -> Result<(), Failure> {
-        let primary = self.fetch(Instant::now() + READ_TIMEOUT).await.map_err(|failure| {
+        let primary = self.fetch(Instant::now() + PHASE_TIMEOUT).await.map_err(|failure| {
             Failure::new(failure.kind, format!("the {} cannot be read: {failure}", self.retention_name()))
         })?;
         last_known::store(self.clients, &self.retention_name(), backup_retention(&primary)).await
@@ -79,9 +80,9 @@ impl<'a> Primary<'a> {
             Ok(primary) => primary,
             Err(failure) => return vec![self.not_compared("settings", &failure)],
         };
-        let mut findings: Vec<_> = differences(self.replica, &primary)
+        let mut findings: Vec<_> = weaknesses(self.replica, &primary)
             .into_iter()
-            .map(|difference| difference.into_finding(self.replica_name()))
+            .map(|weakness| weakness.into_finding(self.replica_name()))
             .collect();
         if let Some(days) = backup_retention(&primary).filter(|days| Some(*days) > backup_retention(self.replica)) {
             let finding = Finding::ready(self.subject("backup retention"), Aspect::Matches);
@@ -95,7 +96,7 @@ impl<'a> Primary<'a> {
             describe(self.clients, self.region, &primary, deadline),
             describe(self.clients, self.replica_region, self.replica, deadline)
         );
-        let subject = &self.subject("parameters");
+        let subject = &self.subject("settings");
         findings.extend(Comparison { subject, aspect: Aspect::Matches, harm_of }.findings(own, other));
         match self.compare_proxies(deadline).await {
             Ok(finding) => findings.extend(finding),

@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::fence::{Fence, is_fenced};
 use super::primary::Primary;
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::consistency::LATE_START;
 use crate::aws::rds::api::{fetch_instance, find_instance, paced_client};
 use crate::aws::rds::status::{
@@ -16,7 +17,7 @@ use crate::aws::rds::status::{
 };
 use crate::aws::rds::tags::{backup_retention, check_epoch, tag_epoch};
 use crate::aws::rds::{RdsPromoteReadReplica, RdsSwitchoverReadReplica};
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::readiness::database::Question;
 use crate::sdk::readiness::finding_from_failure;
@@ -53,7 +54,7 @@ impl PromoteReadReplica {
     }
 
     async fn fetch(&self, context: &ActionContext) -> Result<DbInstance, Failure> {
-        fetch_instance(&self.clients, &self.params.region, &self.params.instance, call_deadline(context, READ_TIMEOUT))
+        fetch_instance(&self.clients, &self.params.region, &self.params.instance, call_deadline(context, PHASE_TIMEOUT))
             .await
     }
 
@@ -170,7 +171,7 @@ impl TryAction for PromoteReadReplica {
 
     async fn try_measure(&self) -> ActionResult<()> {
         let RdsPromoteReadReplica { region, instance, .. } = &self.params;
-        let db_instance = find_instance(&self.clients, region, instance, Instant::now() + READ_TIMEOUT).await?;
+        let db_instance = find_instance(&self.clients, region, instance, Instant::now() + PHASE_TIMEOUT).await?;
         if let Some(primary) = db_instance.as_ref().and_then(|db_instance| self.primary_of(db_instance)) {
             primary.record_retention().await?;
         }
@@ -222,7 +223,7 @@ impl TryAction for PromoteReadReplica {
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        let (name, deadline) = (&self.params.instance, call_deadline(context, WRITE_TIMEOUT));
+        let (name, deadline) = (&self.params.instance, call_deadline(context, PHASE_TIMEOUT));
 
         // Another instance may have taken the name since the observation.
         let db_instance = self.fetch(context).await?;

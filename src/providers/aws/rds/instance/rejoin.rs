@@ -16,12 +16,14 @@ use super::inherit::{Role, with_portable_settings, with_regional_settings, with_
 use super::receipt::{DISCARDED, Deletion, storage_bytes};
 use super::retired::{Replaced, Retired, identity, name};
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::consistency::LATE_START;
 use crate::aws::rds::RdsRejoin;
 use crate::aws::rds::api::{fetch_instance, find_instance, paced_client};
 use crate::aws::rds::encryption::check_key;
 use crate::aws::rds::placement::Placement;
-use crate::aws::rds::reconcile::{Progress, reconcile};
+use crate::aws::rds::quotas::Successor;
+use crate::aws::rds::reconcile::{Progress, awaits_other_copies, reconcile, wait_for_copies};
 use crate::aws::rds::settings::rejoin::{RETIRED, derived_name};
 use crate::aws::rds::status::{
     Replication, instance_status, is_same_instance, is_serving, is_unrecoverable, parent_cluster, replication_source,
@@ -30,7 +32,7 @@ use crate::aws::rds::tags::{
     RETENTION_TAG, SAVED_TAG, add_tags, backup_retention, check_epoch, creation_tags, epoch_tag, is_created_by_step,
     new_tag, tag_value,
 };
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, sanitize_output};
+use crate::sdk::action::phases::{call_deadline, sanitize_output};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::failure::WriteFailure;
 use crate::sdk::hex;
@@ -93,6 +95,19 @@ enum Change {
     Reboot,
 }
 
+/// Returns the reason why RDS would refuse to make a replica of `source`, if that is its master password.
+/// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/rds-secrets-manager.html>
+fn managed_password_problem(source: &DbInstance) -> Option<String> {
+    let is_exempt = ["sqlserver", "db2"].iter().any(|name| source.engine().unwrap_or("").starts_with(name));
+    (source.master_user_secret().is_some() && !is_exempt).then(|| {
+        format!(
+            "RDS makes no replica of {} while Secrets Manager manages its master password: turn that off until the \
+             replica exists",
+            name(source)
+        )
+    })
+}
+
 fn wait_for(db_instance: &DbInstance) -> Next<'static> {
     Next::Wait(format!("{} is {}", name(db_instance), instance_status(db_instance)))
 }
@@ -104,7 +119,7 @@ impl Rejoin {
 
     async fn fetch(&self, context: &ActionContext) -> Result<Instances, Failure> {
         let RdsRejoin { region, instance, source_region, source, .. } = &self.params;
-        let deadline = call_deadline(context, READ_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let source = fetch_instance(&self.clients, source_region, source, deadline).await?;
         let current = find_instance(&self.clients, region, instance, deadline).await?;
         let retired = Retired::fetch(&self.clients, &self.params, &source, deadline).await?;
@@ -136,6 +151,10 @@ impl Rejoin {
         Replaced { clients: &self.clients, params: &self.params, instance, source: &instances.source }
     }
 
+    fn successor(&self) -> Successor<'_> {
+        Successor { clients: &self.clients, region: &self.params.region, name: &self.params.instance }
+    }
+
     /// Fails unless the source is a primary that can have a replica. Nothing is given up for one that cannot.
     fn check_source(&self, source: &DbInstance) -> Result<(), Failure> {
         let problem = match replication_source(source) {
@@ -152,7 +171,7 @@ impl Rejoin {
 
     /// Decides what to do next. Every deletion passes the check of what depends on the instance here.
     async fn next<'a>(&self, context: &ActionContext, instances: &'a Instances) -> Result<Next<'a>, Failure> {
-        let (next, deadline) = (self.next_by_state(context, instances)?, call_deadline(context, READ_TIMEOUT));
+        let (next, deadline) = (self.next_by_state(context, instances)?, call_deadline(context, PHASE_TIMEOUT));
         match next {
             Next::Discard(former) => match self.replaced(former, instances).deletion_blocker(deadline).await? {
                 Some(blocker) => Err(Failure::refused(format!(
@@ -188,6 +207,7 @@ impl Rejoin {
         match current {
             Some(replica) if is_successor(replica) => Ok(self.next_for_successor(context, replica, instances)),
             _ if !is_serving(instance_status(source)) => Ok(wait_for(source)),
+            _ if let Some(problem) = managed_password_problem(source) => Err(Failure::refused(problem)),
             Some(former) => self.next_for_former(context, former, retired.as_ref()),
             None if retired.is_some() || self.deleted.get().is_some() || self.params.subnet_group.is_some() => {
                 Ok(Next::Create)
@@ -304,7 +324,7 @@ impl Rejoin {
 
     async fn advance(&self, context: &ActionContext) -> ActionResult<Progress> {
         let instances = self.fetch(context).await?;
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         match self.next(context, &instances).await? {
             Next::Done { blocker, .. } => Ok(Progress::Done(self.evidence(&instances, blocker))),
             Next::Wait(evidence) => Ok(Progress::Waiting(evidence)),
@@ -435,10 +455,11 @@ impl Rejoin {
         let suffix = hex::sha256_prefix(format!("{run} {} {}", context.epoch, identity(former)), 4);
         let snapshot = derived_name(&self.params.instance, "stranded", &suffix);
         if !self.params.discard
-            && let Some(progress) = self.save(context, &snapshot, deadline).await?
+            && let Some(progress) = self.save(context, former, &snapshot, deadline).await?
         {
             return Ok(progress);
         }
+        self.successor().reserve(former, deadline).await?;
         let saved_to = if self.params.discard { DISCARDED } else { &snapshot };
         let client = self.client(deadline).await?;
         let tags = vec![new_tag(SAVED_TAG, saved_to), epoch_tag(context)];
@@ -456,7 +477,13 @@ impl Rejoin {
     }
 
     /// Takes the snapshot. Returns `None` once it is complete.
-    async fn save(&self, context: &ActionContext, snapshot: &str, deadline: Instant) -> ActionResult<Option<Progress>> {
+    async fn save(
+        &self,
+        context: &ActionContext,
+        former: &DbInstance,
+        snapshot: &str,
+        deadline: Instant,
+    ) -> ActionResult<Option<Progress>> {
         let instance = &self.params.instance;
         let not_saved = |failure: Failure| match failure.kind {
             FailureKind::Again | FailureKind::Unknown => failure,
@@ -482,6 +509,9 @@ impl Rejoin {
             }
             Some(status) => Ok(Some(Progress::Waiting(format!("the snapshot {snapshot} is {status}: {percent} %")))),
             None => {
+                // Nobody should wait for a snapshot to hear that there is no room.
+                self.successor().reserve(former, deadline).await?;
+                self.successor().release();
                 let request = self.client(deadline).await?.create_db_snapshot();
                 let request = request.db_instance_identifier(instance).db_snapshot_identifier(snapshot);
                 let request = request.set_tags(Some(creation_tags(context, instance, &Default::default())));
@@ -541,7 +571,11 @@ impl Rejoin {
         let request = with_portable_settings(request, self.predecessor(instances).unwrap_or(source), source);
         let request = with_regional_settings(request, former, source);
         let permit = context.acquire_permit()?;
-        aws::write(permit, "rds CreateDBInstanceReadReplica", deadline, request.send()).await?;
+        match aws::write(permit, "rds CreateDBInstanceReadReplica", deadline, request.send()).await {
+            Err(WriteFailure(failure)) if awaits_other_copies(&failure) => return Ok(wait_for_copies(&failure)),
+            result => drop(result?),
+        }
+        self.successor().release();
         Ok(Progress::Changed(format!("RDS is creating {instance} as a replica of {source_arn}")))
     }
 
@@ -601,7 +635,7 @@ fn tolerate_refusal(result: Result<(), WriteFailure>, consequence: &str) -> Resu
 impl TryAction for Rejoin {
     const MAKES_SEVERAL_CHANGES: bool = true;
 
-    /// Checks that both instances exist, and the key of the replica. Their roles are the reverse of those in a run for
+    /// Checks that both instances exist, the quotas, and the key of the replica. Their roles are the reverse of those in a run for
     /// as long as the service is protected.
     async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let subject = format!("RDS instance {}", self.params.instance);
@@ -611,8 +645,11 @@ impl TryAction for Rejoin {
         let is_lost = former.is_none() && self.params.subnet_group.is_none();
         let problem = is_lost.then(|| format!("it does not exist in {}", self.params.region));
         let mut findings = vec![Finding::from_problem(&subject, Aspect::Exists, problem)];
+        let deadline = call_deadline(&context.context, PHASE_TIMEOUT);
+        if let Some(former) = &former {
+            findings.push(self.successor().check_readiness(former, deadline).await);
+        }
         if let Some(key) = self.params.kms_key.as_deref().or(former.as_ref().and_then(DbInstance::kms_key_id)) {
-            let deadline = call_deadline(&context.context, READ_TIMEOUT);
             findings.push(check_key(&self.clients, &self.params.region, key, deadline).await);
         }
         for role in former.iter().flat_map(Role::all_of) {

@@ -8,6 +8,7 @@ use aws_sdk_rds::types::{DbInstance, DbInstanceAutomatedBackup, DbSnapshot};
 use serde_json::Value;
 
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::consistency::LATE_START;
 use crate::aws::rds::api::{fetch_instance, find_instance, instance_outputs, paced_client};
 use crate::aws::rds::backups::{
@@ -17,7 +18,7 @@ use crate::aws::rds::placement::{Placement, if_readable};
 use crate::aws::rds::status::{instance_status, is_serving, is_unrecoverable};
 use crate::aws::rds::tags::{RUN_TAG, SOURCE_TAG, creation_tags, is_created_by_step, tag_value};
 use crate::aws::rds::{RdsRestorePointInTime, RdsRestoreSnapshot, RdsRestored};
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, check_backup_age};
+use crate::sdk::action::phases::{call_deadline, check_backup_age};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::retention::TAKEN;
@@ -273,7 +274,7 @@ impl Restore {
             BackupSource::Snapshot(_) | BackupSource::PointInTime(_) => {}
         }
         let strict = Self { backup: limited, clients: Arc::clone(&self.clients) };
-        match strict.select_backup(call_deadline(&context.context, READ_TIMEOUT)).await {
+        match strict.select_backup(call_deadline(&context.context, PHASE_TIMEOUT)).await {
             Ok(selected) => {
                 let fresh = Finding::ready(name, Aspect::Fresh).with_measurement("newest", selected.evidence);
                 std::iter::once(fresh)
@@ -355,7 +356,7 @@ impl Restore {
 impl TryAction for Restore {
     async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let name = format!("RDS instance {}", self.name());
-        let name_check = match self.find_target(call_deadline(&context.context, READ_TIMEOUT)).await {
+        let name_check = match self.find_target(call_deadline(&context.context, PHASE_TIMEOUT)).await {
             Ok(None) => Finding::ready(name, Aspect::Matches).with("the name", "free"),
             Ok(Some(db_instance)) => Finding::not_ready(name, Aspect::Matches, self.name_conflict(&db_instance)),
             Err(failure) => finding_from_failure(&name, failure),
@@ -368,7 +369,7 @@ impl TryAction for Restore {
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
-        let deadline = call_deadline(context, READ_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let Some(db_instance) = self.find_target(deadline).await? else {
             let backup = self.select_backup(deadline).await?;
             let evidence = format!("{} is not there yet; there is {}", self.name(), backup.evidence);
@@ -386,7 +387,7 @@ impl TryAction for Restore {
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         // Select the backup again, since a newer one may have appeared. RDS itself rejects a name that has been taken
         // meanwhile.
         let backup = self.select_backup(deadline).await?;
@@ -395,7 +396,7 @@ impl TryAction for Restore {
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         let name = self.name();
-        let Some(db_instance) = self.find_target(call_deadline(context, READ_TIMEOUT)).await? else {
+        let Some(db_instance) = self.find_target(call_deadline(context, PHASE_TIMEOUT)).await? else {
             return Ok(context.not_under_way(format!("{name} is not listed yet"), LATE_START));
         };
         let evidence = format!("{name} is {}", instance_status(&db_instance));
@@ -413,7 +414,7 @@ impl TryAction for Restore {
                 };
                 let origin = tag_value(&db_instance, SOURCE_TAG).unwrap_or("unknown").to_owned();
                 let evidence = format!("{evidence}, restored from {origin}");
-                let taken = self.data_time(&origin, call_deadline(context, READ_TIMEOUT / 2)).await;
+                let taken = self.data_time(&origin, call_deadline(context, Duration::from_secs(5))).await;
                 outputs.insert(TAKEN.name.into(), taken.unwrap_or_else(|| "unknown".into()));
                 outputs.insert(key.to_owned(), origin);
                 Verified::Yes { evidence, outputs }

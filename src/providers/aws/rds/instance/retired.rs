@@ -10,12 +10,13 @@ use super::inherit::Role;
 use crate::aws::rds::RdsRejoin;
 use crate::aws::rds::api::find_instance;
 use crate::aws::rds::dependents::{fetch_consumers, fetch_proxy_targets, proxies_of, replicas_of};
-use crate::aws::rds::differences::{differences, iam_login_id};
+use crate::aws::rds::differences::{OFF, iam_login_id, settings};
 use crate::aws::rds::settings::rejoin::{RETIRED, derived_name};
 use crate::aws::rds::status::{instance_status, replication_source};
 use crate::aws::rds::tags::{SAVED_TAG, tag_value, tagged_epoch};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::hex;
+use crate::sdk::readiness::description::differences;
 
 /// Maximum number of instances that are retired under one identifier while the primary stays the same.
 const MAX_RETIRED: usize = 10;
@@ -147,11 +148,14 @@ impl Replaced<'_> {
     /// Returns a sentence each for the primary and the new `replica`, if it lacks something that this instance had.
     pub(super) fn describe_losses(&self, replica: &DbInstance) -> Vec<String> {
         let mut sentences = Vec::new();
-        let lacks: Vec<_> = differences(self.source, self.instance).iter().map(|lack| lack.setting).collect();
+        let (former, primary) = (settings(self.instance).into(), settings(self.source).into());
+        let differences = differences(&former, &primary);
+        let lacks: Vec<_> = differences.iter().filter(|own| own.primary != OFF).map(|own| own.name).collect();
         if !lacks.is_empty() && replication_source(self.instance).is_none() {
             let RdsRejoin { source, source_region, .. } = self.params;
             let settings = lacks.join(", ");
-            sentences.push(format!("The primary {source} in {source_region} is behind the former one in: {settings}"));
+            sentences
+                .push(format!("The primary {source} in {source_region} differs from the former one in: {settings}"));
         }
         let roles = Role::all_of(self.instance).into_iter().filter(|role| !role.is_attached_to(replica));
         let roles: Vec<_> = roles.map(|role| format!("{} for {}", role.arn(), role.purpose())).collect();

@@ -8,13 +8,14 @@ use aws_sdk_rds::types::DbSnapshot;
 use serde_json::Value;
 
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::consistency::LATE_START;
 use crate::aws::rds::RdsSnapshot;
 use crate::aws::rds::api::{fetch_instance, paced_client};
 use crate::aws::rds::backups::{MAX_SNAPSHOT_PAGES, instance_data_time};
 use crate::aws::rds::status::parent_cluster;
 use crate::aws::rds::tags::{STEP_TAG, creation_tags, new_tag, sanitize_tag};
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, single_output};
+use crate::sdk::action::phases::{call_deadline, single_output};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::failure::WriteFailure;
 use crate::sdk::retention::{Backups, KEPT, keep_backup};
@@ -43,7 +44,7 @@ impl Snapshot {
     }
 
     async fn fetch_snapshots(&self, context: &ActionContext) -> Result<Vec<DbSnapshot>, Failure> {
-        let (mut snapshots, mut marker, deadline) = (Vec::new(), None, call_deadline(context, READ_TIMEOUT));
+        let (mut snapshots, mut marker, deadline) = (Vec::new(), None, call_deadline(context, PHASE_TIMEOUT));
         for _ in 0..MAX_SNAPSHOT_PAGES {
             let request = paced_client(&self.clients, &self.params.region, deadline).await?.describe_db_snapshots();
             let request =
@@ -75,7 +76,7 @@ impl Snapshot {
     async fn delete_expired(&self, context: &ActionContext, backups: &Backups) -> ActionResult<usize> {
         let expired = backups.expired(self.params.keep, &self.clients.verified_backups());
         for name in &expired {
-            let deadline = call_deadline(context, WRITE_TIMEOUT);
+            let deadline = call_deadline(context, PHASE_TIMEOUT);
             let client = paced_client(&self.clients, &self.params.region, deadline).await?;
             let request = client.delete_db_snapshot().db_snapshot_identifier(*name);
             let permit = context.acquire_permit()?;
@@ -102,7 +103,7 @@ impl TryAction for Snapshot {
         }
         let RdsSnapshot { region, instance, .. } = &self.params;
         match parent_cluster(
-            &fetch_instance(&self.clients, region, instance, call_deadline(context, READ_TIMEOUT)).await?,
+            &fetch_instance(&self.clients, region, instance, call_deadline(context, PHASE_TIMEOUT)).await?,
         ) {
             Some(cluster) => {
                 Err(ActionError::refused(format!("{instance} is part of {cluster}, and has no snapshots of its own")))
@@ -118,7 +119,7 @@ impl TryAction for Snapshot {
             Err(error) => format!("expired snapshots are left: {}", error.into_failure()?),
         };
         let (instance, name, deadline) =
-            (&self.params.instance, self.name(context), call_deadline(context, WRITE_TIMEOUT));
+            (&self.params.instance, self.name(context), call_deadline(context, PHASE_TIMEOUT));
         let request = paced_client(&self.clients, &self.params.region, deadline).await?.create_db_snapshot();
         let request = request.db_instance_identifier(instance).db_snapshot_identifier(&name);
         let request = request.set_tags(Some(creation_tags(context, instance, &BTreeMap::new())));

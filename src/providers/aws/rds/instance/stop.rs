@@ -8,12 +8,13 @@ use aws_sdk_rds::types::DbInstance;
 use serde_json::Value;
 
 use crate::aws;
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::consistency::STALE_READ;
 use crate::aws::rds::RdsStop;
 use crate::aws::rds::api::{fetch_instance, paced_client};
 use crate::aws::rds::status::{instance_status, is_unrecoverable, parent_cluster, replication_source};
 use crate::aws::rds::tags::{check_epoch, tag_epoch};
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
@@ -85,7 +86,7 @@ impl TryAction for Stop {
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
-        let db_instance = self.fetch(call_deadline(context, READ_TIMEOUT)).await?;
+        let db_instance = self.fetch(call_deadline(context, PHASE_TIMEOUT)).await?;
         let evidence = format!("{} is {}", self.params.instance, instance_status(&db_instance));
         Ok(match instance_status(&db_instance) {
             "stopped" => Observed::Done { evidence },
@@ -99,7 +100,7 @@ impl TryAction for Stop {
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let db_instance = self.fetch(deadline).await?;
         self.check_stoppable(&db_instance)?;
         let client = paced_client(&self.clients, &self.params.region, deadline).await?;
@@ -112,7 +113,7 @@ impl TryAction for Stop {
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        let db_instance = self.fetch(call_deadline(context, READ_TIMEOUT)).await?;
+        let db_instance = self.fetch(call_deadline(context, PHASE_TIMEOUT)).await?;
         let evidence = format!("{} is {}", self.params.instance, instance_status(&db_instance));
         Ok(match instance_status(&db_instance) {
             status if is_unrecoverable(status) => Verified::Failed { reason: evidence },
@@ -124,7 +125,7 @@ impl TryAction for Stop {
 
     /// Starts the instance again if it was running before.
     async fn try_compensate(&self, context: &ActionContext, before: &Value) -> ActionResult<Applied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let name = &self.params.instance;
         if before.get("status").and_then(Value::as_str) != Some("available") {
             let reason = format!("it is not known whether {name} ran before");

@@ -6,11 +6,12 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde_json::Value;
 
+use crate::aws::PHASE_TIMEOUT;
 use crate::aws::cloudwatch::replica_lag::LagMetric;
 use crate::aws::rds::RdsWaitReplica;
 use crate::aws::rds::api::fetch_instance;
 use crate::aws::rds::status::{Replication, is_same_instance, replication_source};
-use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only};
+use crate::sdk::action::phases::{call_deadline, refuse_read_only};
 use crate::sdk::clients::Clients;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
@@ -26,7 +27,8 @@ impl WaitReplica {
     /// Returns the verdict if the description of the instance settles it, without the lag.
     async fn check_replication(&self, context: &ActionContext) -> ActionResult<Option<Verified>> {
         let RdsWaitReplica { region, instance, replica_of, .. } = &self.params;
-        let db_instance = fetch_instance(&self.clients, region, instance, call_deadline(context, READ_TIMEOUT)).await?;
+        let db_instance =
+            fetch_instance(&self.clients, region, instance, call_deadline(context, PHASE_TIMEOUT)).await?;
         if !replication_source(&db_instance).is_some_and(|source| is_same_instance(replica_of, source)) {
             return Ok(Some(Verified::Failed { reason: format!("{instance} is not a replica of {replica_of}") }));
         }
@@ -55,7 +57,7 @@ impl TryAction for WaitReplica {
             return Ok(verified);
         }
         let RdsWaitReplica { region, instance, max_lag, .. } = &self.params;
-        let deadline = call_deadline(context, READ_TIMEOUT);
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
         let Some(until) = LagMetric::ReadReplica.complete_until(&self.clients, region, instance, deadline).await?
         else {
             return Ok(Verified::NotYet { evidence: format!("CloudWatch has no ReplicaLag of {instance}") });

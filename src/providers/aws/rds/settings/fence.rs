@@ -1,5 +1,7 @@
 //! Parameters of `rds.fence`.
 
+use std::path::PathBuf;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -8,6 +10,7 @@ use crate::Parameters;
 use crate::aws::rds::tags::{EPOCH_TAG, FENCE_TAG};
 use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
+use crate::sdk::config::SecretText;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::validate_aws_region;
@@ -42,6 +45,21 @@ pub struct RdsFence {
     /// Whether the step is done if the instance is a read replica, has failed, or does not exist (default: false).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub if_primary: bool,
+}
+
+/// `rds.fence` with the keys that its released type lacks.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RdsFenceWithLogin {
+    #[serde(flatten)]
+    pub(crate) released: RdsFence,
+    /// For PostgreSQL: URL of the instance. The step then ends the open connections by SQL, which saves the reboot. It
+    /// still reboots if the login fails, if it may not end every session, or if new connections get through.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) url: Option<SecretText>,
+    /// PEM file of certificate authorities to trust for `url`, instead of those of the system.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) ca_file: Option<PathBuf>,
 }
 
 impl RdsFence {

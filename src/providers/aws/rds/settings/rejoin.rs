@@ -60,6 +60,9 @@ pub(crate) fn derived_name(instance: &str, word: &str, suffix: &str) -> String {
 /// No instance is deleted while it has deletion protection, a read replica in any region, an RDS Proxy, a blue/green
 /// deployment or a zero-ETL integration, or if these cannot be read.
 ///
+/// The instance keeps its name if the quotas of the region have no room for another, or if Secrets Manager manages the
+/// master password of the source. While RDS copies too many snapshots, the step waits its turn.
+///
 /// A primary must be fenced first, with `rds.fence`. If no snapshot can be taken, the step fails, unless `discard` is
 /// set. After a crash it continues where it was. Give it a long `timeout`: a large database takes hours.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/USER_RenameInstance.html>
@@ -164,6 +167,7 @@ impl RequiredPermissions for RdsRejoin {
             Self::may_delete,
         )
         .optional("to delete"),
+        Requirement::aws_everywhere(&["rds:DescribeAccountAttributes"]).optional("to check the quotas"),
         Requirement::aws_everywhere(PROXY_READS).optional("to delete, and to name the proxies"),
         Requirement::aws(&["rds:ModifyDBInstance"], Self::source_arn).optional("for the settings of the primary"),
         Requirement::aws(&["rds:RebootDBInstance"], Self::arn).optional("to apply its parameter group"),

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use futures::FutureExt;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout, timeout_at};
+use tokio::time::{sleep, timeout};
 
 use self::batch::Fetch;
 use self::queue::{Claim, Queue, Request, Requests, Waiter};
@@ -23,12 +23,13 @@ use self::recent::Recent;
 use super::budget::{Budget, ROUTINE_INTERVAL};
 use super::demand::{Demand, Priority};
 use crate::sdk::failure::{Failure, FailureKind};
+use crate::sdk::prober::distance;
 use crate::sdk::sync::lock;
 
 pub(crate) use self::batch::{Answers, Batch};
 
 /// Timeout of a call. Each caller stops waiting at its own deadline.
-pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 /// A call that takes longer holds up no other, and no earlier answer hides that the API may be silent.
 const SLOW_CALL: Duration = Duration::from_secs(1);
 /// A call waits for more keys until none has come for this long, and at most [`MAX_GATHER`].
@@ -71,6 +72,8 @@ struct State<V> {
     /// The start times of the calls in flight.
     in_flight: Vec<Instant>,
     refused_at: Option<Instant>,
+    /// The time that the last call took, if it was slow and was answered.
+    slow_answer: Option<Duration>,
 }
 
 impl<V: Clone + Send + Sync + 'static> Reader<V> {
@@ -82,6 +85,7 @@ impl<V: Clone + Send + Sync + 'static> Reader<V> {
             claim: None,
             in_flight: Vec::new(),
             refused_at: None,
+            slow_answer: None,
         };
         Self { operation: operation.to_owned(), batching, budget, state: Mutex::new(state), outranked: Notify::new() }
     }
@@ -127,6 +131,11 @@ impl<V: Clone + Send + Sync + 'static> Reader<V> {
         Some((answer.clone().ok()?, sent_at.elapsed()))
     }
 
+    /// Returns the last value of `key`, also if somebody has asked for a newer one since.
+    pub(crate) fn last_known(&self, key: &str) -> Option<V> {
+        lock(&self.state).recent.last_known(key)
+    }
+
     async fn read(self: Arc<Self>, key: &str, deadline: Instant, fetch: Fetch<V>) -> Result<V, Failure> {
         let (demand, now) = (Demand::current(), Instant::now());
         let (reply, mut response) = oneshot::channel();
@@ -142,6 +151,9 @@ impl<V: Clone + Send + Sync + 'static> Reader<V> {
                         return answer.clone();
                     }
                 }
+            }
+            if let Some(usual) = state.slow_answer {
+                distance::expect_slow_answer(usual);
             }
             // The previous attempt has waited in vain.
             if state.queue.queued_at(key).is_some_and(|at| now - at > ROUTINE_INTERVAL / 2) {
@@ -164,7 +176,7 @@ impl<V: Clone + Send + Sync + 'static> Reader<V> {
             return answer;
         }
         if result.is_err() {
-            result = timeout_at(deadline.into(), response).await;
+            result = distance::timeout_at(deadline, response).await;
         }
         result.ok().and_then(Result::ok).unwrap_or_else(|| Err(self.timed_out(key)))
     }
@@ -286,6 +298,8 @@ impl<V: Clone + Send + Sync + 'static> Reader<V> {
         let may_be_refused = requests.len() > 1 && matches!(self.batching, Batching::IfAllowed { .. });
         let mut state = lock(&self.state);
         state.in_flight.retain(|other| *other != sent_at);
+        let is_answered = !result.as_ref().is_err_and(|failure| failure.kind.before_sending() == FailureKind::Again);
+        state.slow_answer = Some(sent_at.elapsed()).filter(|took| is_answered && *took > SLOW_CALL);
         let answers = match result {
             Ok(answers) => answers,
             Err(failure) if may_be_refused && failure.kind.before_sending() != FailureKind::Again => {

@@ -12,6 +12,8 @@ struct Entry<V> {
     answer: Option<Result<V, Failure>>,
     /// The time at which the call for `answer` was sent. The answer to an earlier call is not stored.
     since: Instant,
+    /// The time at which somebody last needed a newer answer. One to an earlier call is no longer handed out.
+    outdated_at: Option<Instant>,
     asked_at: Instant,
 }
 
@@ -25,18 +27,30 @@ impl<V: Clone> Recent<V> {
     /// Returns the last answer with the time of its call, and has the next ones stored.
     pub(super) fn get(&mut self, key: &str) -> Option<(Instant, &Result<V, Failure>)> {
         let now = Instant::now();
-        let entry = self.0.entry(key.to_owned()).or_insert(Entry { answer: None, since: now, asked_at: now });
+        let entry = self.0.entry(key.to_owned()).or_insert(Entry {
+            answer: None,
+            since: now,
+            outdated_at: None,
+            asked_at: now,
+        });
         entry.asked_at = now;
         if now - entry.since > MAX_AGE {
             entry.answer = None;
         }
-        Some((entry.since, entry.answer.as_ref()?))
+        let is_current = entry.outdated_at.is_none_or(|at| at <= entry.since);
+        Some((entry.since, entry.answer.as_ref().filter(|_| is_current)?))
+    }
+
+    /// Returns the last value, also if it is outdated.
+    pub(super) fn last_known(&mut self, key: &str) -> Option<V> {
+        self.get(key);
+        self.0.get(key)?.answer.clone()?.ok()
     }
 
     /// Makes sure that nobody gets the answer to a call that was sent before now.
     pub(super) fn invalidate(&mut self, key: &str) {
         if let Some(entry) = self.0.get_mut(key) {
-            (entry.answer, entry.since) = (None, Instant::now());
+            entry.outdated_at = Some(Instant::now());
         }
     }
 

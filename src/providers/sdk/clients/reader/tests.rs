@@ -130,3 +130,18 @@ async fn runs_do_not_starve_a_probe() {
         answer = rig.get(Demand::Fresh, 0, LONG) => assert_eq!(answer, Ok(1)),
     }
 }
+
+#[tokio::test]
+async fn probe_waits_for_an_api_that_has_answered_slowly() {
+    let reader = Rig::new(100).reader;
+    let slowly = |(): (), batch: Batch| async move {
+        sleep(SLOW_CALL + SHORT).await;
+        Ok(batch.first(100).iter().map(|key| (key.clone(), Ok(7))).collect::<Answers<usize>>())
+    };
+    let get = |key: &'static str, limit| {
+        let read = Arc::clone(&reader).get(key, Instant::now() + limit, (), slowly);
+        distance::Allowance::start().scope(run().scope(read))
+    };
+    assert_eq!(get("first", LONG).await.ok(), Some(7));
+    assert_eq!(get("second", SLOW_CALL).await.ok(), Some(7));
+}

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Limits {
-    /// Amazon Route 53 (default 4). AWS allows 5 per second for each account.
+    /// Amazon Route 53 (default 4). AWS allows an account 10 requests a second, which its deployments share. It counts the
+    /// changed records apart, and allows 100 a second.
     #[serde(default)]
     pub route53: Option<u32>,
     /// Amazon RDS, in each account and region (default 10).

@@ -514,6 +514,9 @@ async fn serverless_secondary_grows_with_the_move() -> Result<()> {
     ];
     moto.query("rds", WEST, "CreateDBInstance", &instance).await?;
     global_action(&clients, "rds.switchover_global_cluster", json!({})).run().await?;
+    let calls = moto.calls().await?;
+    let last = |action: &str| calls.iter().rposition(|call| call.action.as_deref() == Some(action));
+    ensure!(last("SwitchoverGlobalCluster") < last("ModifyDBCluster"), "the growth must not hold the move up");
     let described = moto.query("rds", WEST, "DescribeDBClusters", &[cluster]).await?;
     ensure!(described.contains("<MaxCapacity>8") && described.contains("<MinCapacity>0.5"), "{described}");
     Ok(())

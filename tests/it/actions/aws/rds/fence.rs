@@ -1,10 +1,14 @@
-//! `rds.fence`. The mock stores security groups but has no network, so these tests cannot observe connections being
-//! closed.
+//! `rds.fence`. The mock stores security groups but has no network, so only the test with a login observes
+//! connections being closed.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use fleet::servers::postgres::{PgOptions, Postgres};
+use providers::postgres::client::connect;
+use providers::sdk::config::SecretText;
 use serde_json::json;
+use tokio::net::{TcpListener, TcpStream};
 
 use crate::actions::{
     ActionUnderTest, aws_clients, expect_accepted, expect_done, expect_impossible, expect_in_progress, expect_not_done,
@@ -132,5 +136,38 @@ async fn whole_or_half_fence_is_lifted_only_by_a_promotion_that_asks_for_it() ->
     assert!(expect_refused(fence.apply().await, false)?.contains("has only the security group"));
     lift(8).run().await?;
     assert_eq!(primary_security_group(&moto).await?, "sg-app");
+    Ok(())
+}
+
+/// Forwards a port as a security group does: once the instance is being modified, only new connections are refused.
+async fn behind_security_group(moto: &Moto, listener: TcpListener, server: u16) -> Result<()> {
+    while moto.calls_of("ModifyDBInstance").await?.is_empty() {
+        if let Ok(accepted) = tokio::time::timeout(Duration::from_millis(50), listener.accept()).await {
+            let (mut client, mut server) = (accepted?.0, TcpStream::connect(("127.0.0.1", server)).await?);
+            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn login_ends_the_sessions_without_a_reboot_only_if_no_new_one_can_come() -> Result<()> {
+    let postgres = Postgres::primary(PgOptions::default()).await?;
+    for is_closed in [true, false] {
+        let moto = Moto::start().await?;
+        moto.create_db_with_replica("shop", "shop-west").await?;
+        moto.set_delay("rds_security_groups", Duration::from_secs(2)).await?;
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let url = if is_closed { postgres.url_through(listener.local_addr()?.port()) } else { postgres.url() };
+        let deadline = std::time::Instant::now() + Duration::from_secs(120);
+        let client = connect(&SecretText::Plain(postgres.url()), None, deadline).await?;
+        let params = json!({ "region": "us-east-1", "instance": "shop", "url": url });
+        let fence =
+            ActionUnderTest::new("rds.fence", params, &aws_clients(moto.port())).with_timeout(Duration::from_secs(60));
+        tokio::try_join!(fence.run(), behind_security_group(&moto, listener, postgres.port()))?;
+        expect_done(fence.observe().await)?;
+        assert_eq!(moto.calls_of("RebootDBInstance").await?.is_empty(), is_closed);
+        assert_eq!(client.query_value("SELECT 1", deadline).await.is_err(), is_closed);
+    }
     Ok(())
 }

@@ -242,3 +242,35 @@ async fn wait_ends_only_when_the_lag_proves_the_last_write() -> Result<()> {
     expect_not_yet(wait("shop", "0s").verify_once().await)?;
     wait("shop", "7m").verify().await.map(drop)
 }
+
+#[tokio::test]
+async fn former_primary_keeps_its_name_without_room_and_waits_for_other_copies() -> Result<()> {
+    let moto = after_failover().await?;
+    fence(&moto).run().await?;
+    moto.control("/_account", &json!({ "db_instances": 1 })).await?;
+    let step = rejoin(&moto, json!({}));
+    ensure!(step.not_ready_reasons().await.contains("the quota allows 1 DB instances, 1 are used"));
+    ensure!(expect_refused(step.apply().await, false)?.contains("shop in us-east-1 is left as it is"));
+    assert_eq!(instance_names(&moto).await?, ["us-east-1/shop", "us-west-2/shop-west"]);
+    assert!(moto.calls_of("CreateDBSnapshot").await?.is_empty());
+
+    // A policy of an earlier release does not let it read the quotas.
+    moto.inject_fault(Fault::new(FaultKind::AccessDenied).action("DescribeAccountAttributes")).await?;
+    assert_eq!(step.not_ready_reasons().await, "");
+    moto.inject_fault(Fault::error(400, "SnapshotQuotaExceeded").action("CreateDBInstanceReadReplica").times(3))
+        .await?;
+    step.run().await?;
+    assert_eq!(moto.calls_of("CreateDBInstanceReadReplica").await?.len(), 4);
+    Ok(())
+}
+
+#[tokio::test]
+async fn former_primary_keeps_its_name_while_the_source_has_a_managed_password() -> Result<()> {
+    let moto = after_failover().await?;
+    fence(&moto).run().await?;
+    let managed = [("DBInstanceIdentifier", "shop-west"), ("ManageMasterUserPassword", "true")];
+    moto.query("rds", WEST, "ModifyDBInstance", &managed).await?;
+    ensure!(expect_refused(rejoin(&moto, json!({})).apply().await, false)?.contains("Secrets Manager"));
+    assert_eq!(instance_names(&moto).await?, ["us-east-1/shop", "us-west-2/shop-west"]);
+    Ok(())
+}

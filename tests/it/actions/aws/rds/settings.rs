@@ -69,7 +69,10 @@ async fn rejoin_passes_settings_to_the_replica_and_safeguards_to_the_primary() -
     assert_eq!(json!(of_primary.params), safeguards);
     let follow_up = &step.verify_with_outputs().await?.1["follow_up"];
     ensure!(follow_up.ends_with(&format!("need `iam:PassRole`: {ROLE}-Lambda for Lambda")), "{follow_up}");
-    ensure!(follow_up.contains("is behind the former one in: class, storage type"), "{follow_up}");
+    ensure!(
+        follow_up.contains("differs from the former one in: ") && follow_up.contains("class, storage type"),
+        "{follow_up}"
+    );
     ensure!(follow_up.contains("still the target of the RDS Proxy pool"), "{follow_up}");
 
     let retired = step.verify().await?.split(' ').find(|word| word.contains("retired")).context("a name")?.to_owned();
@@ -104,7 +107,9 @@ async fn readiness_lists_what_the_standby_lacks_and_checks_its_key() -> Result<(
     moto.deny("kms:CreateGrant", "implicitDeny").await?;
     let output = readiness("").await?;
     ensure!(!is_protected(&output), "{output}");
-    for expected in ["readiness.accepts = [\"shop:class\"]", "Multi-AZ of shop", "--kms-key", "KMS key alias/missing"] {
+    for expected in
+        ["readiness.accepts = [\"shop:class\"]", "Multi-AZ is on, and off there", "--kms-key", "KMS key alias/missing"]
+    {
         ensure!(output.contains(expected), "{expected}: {output}");
     }
     let output = readiness("'shop:class'").await?;
@@ -152,5 +157,44 @@ async fn new_replica_is_rebooted_once_for_its_parameter_group() -> Result<()> {
     assert_eq!(Vec::from_iter(reboots.iter().map(|call| &call.params["DBInstanceIdentifier"])), ["shop"]);
     let described = moto.query("rds", EAST, "DescribeDBInstances", &[("DBInstanceIdentifier", "shop")]).await?;
     ensure!(described.contains("tuned") && !described.contains("pending-reboot"), "{described}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn encrypted_multi_az_instance_with_its_own_group_gets_a_successor_like_it() -> Result<()> {
+    for (engine, family) in [("postgres", "postgres16"), ("mysql", "mysql8.0")] {
+        let moto = Moto::start().await?;
+        let group = ("DBParameterGroupName", "tuned");
+        let create = [group, ("DBParameterGroupFamily", family), ("Description", "test")];
+        moto.query("rds", EAST, "CreateDBParameterGroup", &create).await?;
+        let inherited = [("MultiAZ", "true"), ("StorageType", "gp3"), ("KmsKeyId", "alias/east")];
+        let own = [
+            group,
+            ("DBInstanceIdentifier", "shop"),
+            ("Engine", engine),
+            ("DBInstanceClass", "db.m6g.large"),
+            ("AllocatedStorage", "100"),
+            ("Iops", "3000"),
+            ("StorageEncrypted", "true"),
+            ("BackupRetentionPeriod", "7"),
+        ];
+        moto.query("rds", EAST, "CreateDBInstance", &[&own[..], &inherited].concat()).await?;
+        let source = fleet::aws::api::db_arn(EAST, "shop");
+        let replica = json!({ "region": WEST, "instance": "shop-west", "source": source, "kms_key": "alias/west" });
+        action(&moto, "rds.create_read_replica", replica).run().await?;
+        // RDS allows it only once the replica exists.
+        modify(&moto, &[("ManageMasterUserPassword", "true")]).await?;
+        action(&moto, "rds.promote_read_replica", json!({ "region": WEST, "instance": "shop-west" })).run().await?;
+        fence(&moto).run().await?;
+        moto.clear_calls().await?;
+        rejoin(&moto, json!({})).run().await?;
+
+        let created = &moto.calls_of("CreateDBInstanceReadReplica").await?[0].params;
+        for (key, value) in inherited {
+            assert_eq!(created[key], value, "{engine}: {key}");
+        }
+        let described = moto.query("rds", EAST, "DescribeDBInstances", &[("DBInstanceIdentifier", "shop")]).await?;
+        ensure!(described.contains("tuned") && !described.contains("pending-reboot"), "{engine}: {described}");
+    }
     Ok(())
 }
