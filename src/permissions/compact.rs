@@ -58,6 +58,39 @@ fn allowed_values<'r>(permission: &'r AwsGrant, key: &str) -> Vec<&'r str> {
     operators.filter_map(|keys| keys[key].as_array()).flatten().filter_map(Value::as_str).collect()
 }
 
+/// Shortens the permissions of a fleet until they may fit one role. They still name each instance and group, but in any
+/// region, and cover everything that has a name which failoverd gives. A deletion keeps its exact names.
+pub(super) fn widen(permissions: &[AwsGrant]) -> Vec<AwsGrant> {
+    let unconditional = permissions.iter().filter(|permission| permission.condition.is_none());
+    let granted: BTreeSet<(&str, &String)> =
+        unconditional.flat_map(|own| own.on.iter().map(|resource| (own.action.as_str(), resource))).collect();
+    let widen_one = |own: &AwsGrant| {
+        let is_needed =
+            |resource: &&String| own.condition.is_none() || !granted.contains(&(own.action.as_str(), *resource));
+        let keeps_name = own.action.contains(":Delete");
+        let on = own.on.iter().filter(is_needed).map(|resource| shorten(resource, keeps_name));
+        AwsGrant { on: Vec::from_iter(on.collect::<BTreeSet<_>>()), ..own.clone() }
+    };
+    permissions.iter().map(widen_one).collect()
+}
+
+fn shorten(arn: &str, keeps_name: bool) -> String {
+    // No other account can grant access to a resource of these services, so the account may go too.
+    let ["arn", partition, service @ ("rds" | "autoscaling" | "ecs" | "elasticache"), _, _, resource] =
+        arn.splitn(6, ':').collect::<Vec<_>>()[..]
+    else {
+        return arn.to_owned();
+    };
+    let own_suffix = ["-retired-*", "-stranded-*"].into_iter().find(|suffix| resource.ends_with(suffix));
+    let resource = match (own_suffix, resource.split_once(':')) {
+        (Some(suffix), Some((kind, _))) if !keeps_name => format!("{kind}:*{suffix}"),
+        // A wildcard for the name in all regions would allow far more than the declared ones.
+        (None, _) if resource.ends_with('*') => return arn.to_owned(),
+        _ => resource.replace("*:autoScalingGroupName/", "*/"),
+    };
+    format!("arn:{partition}:{service}:*:*:{resource}")
+}
+
 /// Regroups permissions so that resources with the same actions and condition share a statement. The effective
 /// permissions do not change.
 pub(super) fn merge_resources(permissions: &[AwsGrant]) -> Vec<AwsGrant> {

@@ -51,17 +51,15 @@ struct Statement {
 
 /// Returns the policies, grouped by role and account. Those of failoverd's own role come first.
 pub fn policies(permissions: &Permissions) -> Vec<Policy> {
-    let mut accounts: BTreeMap<(Option<&str>, Option<&str>), Vec<&AwsGrant>> = BTreeMap::new();
-    for permission in &permissions.aws {
-        accounts.entry((permission.role.as_deref(), permission.account.as_deref())).or_default().push(permission);
-    }
     let mut policies = Vec::new();
-    for ((role, account), account_permissions) in accounts {
+    for ((role, account), account_permissions) in by_role_and_account(permissions) {
         let account_permissions = compact::merge_zones(&account_permissions);
-        // Prefer one statement per step, which is easier to review, as long as they fit one policy.
-        let mut parts = pack(build_statements(&account_permissions));
-        if parts.len() > 1 {
-            parts = pack(build_statements(&compact::merge_resources(&account_permissions)));
+        let mut parts = pack_exactly(&account_permissions);
+        if parts.len() > MAX_POLICIES_PER_ROLE {
+            let mut statements = build_statements(&compact::merge_resources(&compact::widen(&account_permissions)));
+            // A long condition cannot be split, so the statements that can be split come last, and fill each policy.
+            statements.sort_by_key(|statement| statement.value.get("Condition").is_none());
+            parts = pack(statements);
         }
         for (index, part) in parts.into_iter().enumerate() {
             let suffix = if index == 0 { String::new() } else { format!("-{}", index + 1) };
@@ -88,7 +86,22 @@ pub fn policies(permissions: &Permissions) -> Vec<Policy> {
     policies
 }
 
-/// Returns a note for each role that needs more policies than IAM attaches by default.
+fn by_role_and_account(permissions: &Permissions) -> BTreeMap<(Option<&str>, Option<&str>), Vec<&AwsGrant>> {
+    let mut accounts: BTreeMap<_, Vec<&AwsGrant>> = BTreeMap::new();
+    for permission in &permissions.aws {
+        accounts.entry((permission.role.as_deref(), permission.account.as_deref())).or_default().push(permission);
+    }
+    accounts
+}
+
+/// Packs permissions without allowing anything else.
+fn pack_exactly(permissions: &[AwsGrant]) -> Vec<Vec<Statement>> {
+    // Prefer one statement per step, which is easier to review, as long as they fit one policy.
+    let parts = pack(build_statements(permissions));
+    if parts.len() > 1 { pack(build_statements(&compact::merge_resources(permissions))) } else { parts }
+}
+
+/// Returns a note if the policies were widened, and one for each role that needs more than IAM attaches by default.
 pub(super) fn quota_notes(permissions: &Permissions) -> Vec<String> {
     let mut counts: BTreeMap<Option<String>, usize> = BTreeMap::new();
     for policy in policies(permissions) {
@@ -101,7 +114,16 @@ pub(super) fn quota_notes(permissions: &Permissions) -> Vec<String> {
             role.as_deref().unwrap_or("the role of failoverd")
         )
     };
-    counts.into_iter().filter(|(_, count)| *count > MAX_POLICIES_PER_ROLE).map(note).collect()
+    let mut notes: Vec<_> = counts.into_iter().filter(|(_, count)| *count > MAX_POLICIES_PER_ROLE).map(note).collect();
+    let is_widened = |own: Vec<&AwsGrant>| pack_exactly(&compact::merge_zones(&own)).len() > MAX_POLICIES_PER_ROLE;
+    if by_role_and_account(permissions).into_values().any(is_widened) {
+        notes.push(
+            "to fit one role, the policies allow the declared instances and groups by their names in any region, and \
+             all that is named `*-retired-*` or `*-stranded-*`; for exact ones, give some services a `role_arn`"
+                .to_owned(),
+        );
+    }
+    notes
 }
 
 fn build_policy(name: String, account: &str, statements: Vec<Statement>) -> Policy {

@@ -451,9 +451,27 @@ fn hundred_services_fit_one_role_and_one_change_batch() {
     assert!(!can_change(&["www.shop.example".to_owned()]));
     assert!(iam::quota_notes(&permissions).is_empty());
 
-    let many = permissions_for_services(400);
+    let fleet = permissions_for_services(300);
+    let policies_of_fleet = policies(&fleet);
+    // With names of this length it takes two more than the default quota, and a note says how to raise that.
+    assert!(policies_of_fleet.len() <= 12, "{} policies", policies_of_fleet.len());
+    for (number, is_declared) in [(0, true), (299, true), (300, false)] {
+        for (action, resource) in [
+            ("rds:PromoteReadReplica", "rds:us-west-2:ACCOUNT:db:"),
+            (
+                "autoscaling:SetDesiredCapacity",
+                "autoscaling:us-west-2:ACCOUNT:autoScalingGroup:1:autoScalingGroupName/",
+            ),
+        ] {
+            let arn = format!("arn:aws:{}payment-service-{number}", resource.replace("ACCOUNT", ACCOUNT_NUMBER));
+            assert_eq!(allows(&policies_of_fleet, action, &[&arn], &BTreeMap::new()), is_declared, "{arn}");
+        }
+    }
+    assert!(iam::quota_notes(&fleet).concat().contains("in any region"));
+
+    let many = permissions_for_services(800);
     policies(&many).iter().for_each(assert_valid_policy);
-    assert!(iam::quota_notes(&many).concat().contains("role_arn"));
+    assert!(iam::quota_notes(&many).concat().contains("raise that quota"));
 }
 
 /// Asserts that IAM would accept the policy.
@@ -473,6 +491,7 @@ fn assert_valid_policy(policy: &Policy) {
                 "cloudwatch:",
                 "health:",
                 "rds:DescribeEvents",
+                "rds:DescribeAccountAttributes",
                 "ecs:DescribeTaskDefinition",
                 // These list all resources of their kind.
                 "rds:DescribeDBProx",

@@ -124,7 +124,7 @@ fn load_permissions(
 pub(crate) fn iam(global: &Global, args: &IamArgs) -> Result<(), Failure> {
     let (permissions, loaded) = load_permissions(global, args.file.as_ref(), Some(args))?;
     if args.cloudformation {
-        return print_json(&crate::permissions::cloudformation::template(&permissions, &loaded.file));
+        return print_template(&crate::permissions::cloudformation::template(&permissions, &loaded.file));
     }
     let policies = policies(&permissions);
     if global.json {
@@ -144,6 +144,24 @@ pub(crate) fn iam(global: &Global, args: &IamArgs) -> Result<(), Failure> {
         return print_json(&policies[index].document);
     }
     print(&render_policies(&permissions, &policies))
+}
+
+/// Prints a template so that CloudFormation takes it, or else says how to deploy it.
+/// <https://docs.aws.amazon.com/AWSCloudFormation/latest/UserGuide/cloudformation-limits.html>
+fn print_template(template: &serde_json::Value) -> Result<(), Failure> {
+    const MAX_BODY_BYTES: usize = 51_200;
+    if format!("{template:#}").len() < MAX_BODY_BYTES {
+        return print_json(template);
+    }
+    let text = format!("{template}\n");
+    if text.len() > MAX_BODY_BYTES {
+        print_stderr(&format!(
+            "note: CloudFormation takes more than {MAX_BODY_BYTES} bytes only from S3, and this template has {}: add \
+             `--s3-bucket BUCKET` to `aws cloudformation deploy`.\n",
+            text.len()
+        ));
+    }
+    crate::cli::exit::print_verbatim(&text)
 }
 
 /// Runs `failoverd rbac`.
