@@ -9,6 +9,7 @@ class Rds:
     name = "rds"
     engine = "postgres"
     database_class = "db.t4g.micro"
+    promotion = "rds:PromoteReadReplica"
 
     def config(self, sandbox: Sandbox) -> str:
         """Returns the lines of the service that declare its database and its compute."""
@@ -19,8 +20,12 @@ class Rds:
         return not sandbox.database(region).get("ReadReplicaSourceDBInstanceIdentifier")
 
     def follows(self, sandbox: Sandbox, region: str, source: str) -> bool:
-        followed = sandbox.database(region).get("ReadReplicaSourceDBInstanceIdentifier")
-        return bool(followed == sandbox.database(source)["DBInstanceArn"])
+        """A replica counts only if it is encrypted, and runs with the sandbox's parameter group."""
+        replica = sandbox.database(region)
+        groups = [(own["DBParameterGroupName"], own["ParameterApplyStatus"]) for own in replica["DBParameterGroups"]]
+        is_alike = replica["StorageEncrypted"] and groups == [(sandbox.name, "in-sync")]
+        followed = replica.get("ReadReplicaSourceDBInstanceIdentifier")
+        return bool(is_alike and followed == sandbox.database(source)["DBInstanceArn"])
 
 
 class Aurora:
@@ -31,6 +36,7 @@ class Aurora:
     # A global database needs a memory-optimized class:
     # https://docs.aws.amazon.com/AmazonRDS/latest/AuroraUserGuide/aurora-global-database.configuration.requirements.html
     database_class = "db.r6g.large"
+    promotion = "rds:FailoverGlobalCluster"
 
     def config(self, sandbox: Sandbox) -> str:
         clusters = ", ".join(f'{region} = "{sandbox.cluster_name(region)}"' for region in sandbox.regions)

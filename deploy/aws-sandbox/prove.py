@@ -201,6 +201,8 @@ class Proof:
             say("waiting until the service is protected and its plans are ready")
             daemon.wait("the service to be protected", HOUR / 2, self.check_protected)
             wait("the readiness check", 300, lambda: daemon.run("readiness", "--now"))
+            with timed(self.times, "a withdrawn permission, until it is named"):
+                self.withdraw_permission()
             if isinstance(self.kind, Rds):
                 with timed(self.times, "Multi-AZ failover, without a move"):
                     self.force_multi_az_failover()
@@ -247,6 +249,24 @@ class Proof:
                 raise Failure(f"{run['plan']} was aborted:\n{self.daemon.run('runs', run['id'])}")
             if run["result"] is None:
                 raise NotYet(self.daemon.run("runs", run["id"]))
+
+    def withdraw_permission(self) -> None:
+        """The service must not be called protected while its promotion would be denied."""
+
+        def check_named() -> None:
+            with contextlib.suppress(NotYet):
+                self.daemon.run("readiness", "--now")
+            unprotected = self.daemon.fetch("status")["protection"][0]["unprotected"]
+            if not unprotected or self.kind.promotion not in unprotected["detail"]:
+                raise NotYet(f"the daemon has not named {self.kind.promotion}")
+
+        def check_restored() -> None:
+            self.daemon.run("readiness", "--now")
+            self.check_protected()
+
+        with self.sandbox.denying(self.kind.promotion):
+            self.daemon.wait("the denial to be named", HOUR / 4, check_named)
+        self.daemon.wait("the service to be protected again", HOUR / 4, check_restored)
 
     def force_multi_az_failover(self) -> None:
         rds, name = client("rds", self.first), self.sandbox.name

@@ -142,6 +142,14 @@ Resources:
       DBSubnetGroupName: !Ref Name
       DBSubnetGroupDescription: The failoverd sandbox
       SubnetIds: [!Ref SubnetA, !Ref SubnetB]
+  DatabaseParameters:
+    Type: AWS::RDS::DBParameterGroup
+    Condition: IsRds
+    Properties:
+      DBParameterGroupName: !Ref Name
+      Description: The failoverd sandbox
+      Family: !Join ["", [postgres, !Select [0, !Split [".", !Ref EngineVersion]]]]
+      Parameters: { log_min_duration_statement: "1000" }
   # The replica is Multi-AZ too, so that a failover does not downgrade the service.
   Database:
     Type: AWS::RDS::DBInstance
@@ -153,6 +161,9 @@ Resources:
       DBInstanceClass: db.t4g.micro
       MultiAZ: true
       StorageType: gp3
+      StorageEncrypted: !If [IsFirst, true, !Ref AWS::NoValue]
+      KmsKeyId: alias/aws/rds
+      DBParameterGroupName: !Ref DatabaseParameters
       PubliclyAccessible: false
       DBSubnetGroupName: !Ref DatabaseSubnets
       VPCSecurityGroups: [!GetAtt DatabaseAccess.GroupId]

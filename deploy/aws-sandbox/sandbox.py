@@ -140,6 +140,15 @@ class Sandbox:
         policy = {"Version": "2012-10-17", "Statement": [{"Effect": "Deny", "Action": services, "Resource": "*", "Condition": in_region}]}
         client("iam", region).put_role_policy(RoleName=self.name, PolicyName=OUTAGE_POLICY, PolicyDocument=json.dumps(policy))
 
+    @contextlib.contextmanager
+    def denying(self, action: str) -> Iterator[None]:
+        """Withdraws one permission from the daemon."""
+        iam = client("iam", self.regions[0])
+        policy = {"Version": "2012-10-17", "Statement": [{"Effect": "Deny", "Action": [action], "Resource": "*"}]}
+        iam.put_role_policy(RoleName=self.name, PolicyName=OUTAGE_POLICY, PolicyDocument=json.dumps(policy))
+        yield
+        iam.delete_role_policy(RoleName=self.name, PolicyName=OUTAGE_POLICY)
+
     def cut_network(self, region: str) -> None:
         """A network ACL, unlike a security group, also ends the connections that are open."""
         rule = {"NetworkAclId": self.network_acl(region), "RuleNumber": OUTAGE_RULE, "Protocol": "-1"}
