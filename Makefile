@@ -3,14 +3,14 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help build test test-long test-offline test-demo test-simulator build-tests check-long-requirements nightly advisories lint sim histories mutants faults chaos fuzz packages from-source demo screenshots bench bench-detect bench-runtime bench-cost clean
+.PHONY: help build test test-long test-offline test-demo test-simulator build-tests check-long-requirements nightly advisories lint sim cases histories mutants faults chaos fuzz packages from-source demo screenshots bench bench-detect bench-runtime bench-cost clean
 export PATH := $(PATH):$(HOME)/.cargo/bin
 
 # `make test` builds just what `cargo test` builds. The long suites need an optimized kernel, and get a build of our own
 # crates for themselves, which clippy compiles and lints. `cargo clippy` and `cargo doc` would check every dependency once
 # more. CI sets LONG_BUILD for `make test` too.
 CARGO_FLAGS := --locked
-ifneq ($(LONG_BUILD)$(filter test-long faults histories,$(MAKECMDGOALS)),)
+ifneq ($(LONG_BUILD)$(filter test-long faults cases histories,$(MAKECMDGOALS)),)
 export LONG_BUILD := 1
 # `deny` in CI, whose compiler is fixed. A newer one has new warnings, which must not stop anybody else.
 export WARNINGS ?= warn
@@ -37,8 +37,9 @@ build: ## The optimized binary: target/release/failoverd
 
 # The tests on real servers that `make test` runs. They need no root, and only what Debian and Ubuntu have.
 ROUND_TRIPS := two_way::pairs:: two_way::mysql::mariadb every_aws_action_completes
-# The tests of declared services that play only a sample of their histories without SIM_FULL.
-HISTORIES := tests::random:: cases::pairs:: cases::every_command:: cases::formats::
+# The tests of declared services that play only a tenth without SIM_FULL: CI plays all of the first, the night the others.
+HISTORIES := tests::random::
+CASES := cases::pairs:: cases::every_command:: cases::formats::
 
 # The time limit ends a test that hangs.
 CARGO_TEST := timeout --foreground 60m cargo test $(CARGO_FLAGS) --no-fail-fast --quiet
@@ -98,7 +99,7 @@ test-simulator:
 
 # The number of the day, so that each night plays seeds that no earlier one has played.
 NIGHT ?= $(shell echo $$(($$(date +%s) / 86400)))
-NIGHTLY := sim faults histories chaos fuzz advisories
+NIGHTLY := sim cases faults histories chaos fuzz advisories
 
 nightly: ## All that runs each night, for hours (as root). PARTS="sim faults" runs only those
 	@failed=; for part in $(or $(PARTS),$(NIGHTLY)); do \
@@ -114,6 +115,9 @@ nightly: ## All that runs each night, for hours (as root). PARTS="sim faults" ru
 advisories: ## Known vulnerabilities of the dependencies; fails without their database
 	@tests/fleet/install.sh
 	@FAILOVERD_REQUIRE_ADVISORIES=1 tests/deny.sh
+
+cases: ## Each pair of faults, each command and each stored format, on declared services
+	@SIM_FULL=1 cargo test $(CARGO_FLAGS) --quiet --lib -- $(CASES)
 
 histories: ## Random histories of declared services on each shape: EACH=100, on from FROM=0, for SHAPE=cold/2 only
 	@SIM_HISTORIES=$(or $(EACH),100) SIM_FROM=$(or $(FROM),0) SIM_SHAPE=$(SHAPE) \

@@ -23,7 +23,7 @@ fn env_number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().map(|text| text.parse().expect("a number"))
 }
 
-/// True in CI, whose kernel is optimized. Otherwise the long searches play a sample.
+/// True in CI and at night, whose kernel is optimized. Otherwise the long searches play a sample.
 fn is_full_run() -> bool {
     env_number("SIM_FULL").is_some()
 }
