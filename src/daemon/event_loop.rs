@@ -233,7 +233,7 @@ impl EventLoop {
         let status = self.driver.status().latest();
         self.reloader.probes().update_marks(self.driver.engine().settings(), status.mode);
         self.outside_heartbeat.send_if_due(&status.receivers, self.driver.metrics());
-        let changes = self.protection.update_each(self.driver.now(), &status.protection, |protection| {
+        let changes = self.protection.update_each(self.driver.now(), &status.protection_to_announce(), |protection| {
             let usual = if self.driver.has_paged(protection) { Importance::Info } else { self.readiness.importance() };
             self.readiness.importance_of(protection, self.driver.engine(), &status).unwrap_or(usual)
         });

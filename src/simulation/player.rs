@@ -241,7 +241,9 @@ impl<'a> Player<'a> {
             return;
         }
         let status = self.status();
-        for notice in self.announcer.update(self.now(), &status.protection, self.model.protection_importance) {
+        for notice in
+            self.announcer.update(self.now(), &status.protection_to_announce(), self.model.protection_importance)
+        {
             watcher.on_notice(&self.world, &notice);
             self.world.notify(notice, self.daemons.engine());
         }

@@ -84,7 +84,7 @@ fn pages_and_alert_rules_name_sections_of_the_on_call_page() {
     let find = |pattern: &str, text: &str| -> Vec<String> {
         Regex::new(pattern).unwrap().captures_iter(text).map(|found| found[1].to_owned()).collect()
     };
-    let of_pages = find(r#"=> "(.*)","#, &crate::read("src/daemon/delivery/on_call.rs"));
+    let of_pages = find(r#"=> "([a-z-]*)","#, &crate::read("src/daemon/delivery/on_call.rs"));
     assert_eq!(BTreeSet::from_iter(of_pages), sections);
 
     let rules = crate::read("deploy/prometheus/alerts.yml");

@@ -256,7 +256,7 @@ def on_call(terminal: Terminal) -> None:
     down, question, returned, conflict = blocks("on-call", "text page")
     explain, approve, reprotect, stay = blocks("on-call", "console")
     terminal.run("redis-cli -p 7001 shutdown")
-    terminal.expect("cat pages", f"{down} … /on-call.md#a-service-is-down")
+    terminal.expect("cat pages", f"{down} … What to do: run `failoverd status`")
     terminal.follow(explain)
     terminal.expect("cat pages", question)
     terminal.follow(approve)

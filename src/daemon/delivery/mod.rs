@@ -6,6 +6,7 @@ pub(super) mod audit_anchors;
 pub(super) mod digest;
 mod fallback;
 pub(super) mod fatal_alert;
+mod late_pages;
 pub(super) mod notices;
 mod on_call;
 pub(super) mod open_alerts;

@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::alert_copies::AlertCopies;
+use super::late_pages::LatePages;
 use super::route::{Route, receivers_of};
 use super::worker::{DeliveryWorker, Shared, Timing};
 use crate::daemon::clock::wall_now;
@@ -60,6 +61,7 @@ impl NoticeDispatcher {
         let shared = Shared {
             outbox,
             alert_copies,
+            late_pages: LatePages::default(),
             metrics: metrics.clone(),
             timing,
             severities: Mutex::default(),
@@ -147,6 +149,10 @@ impl NoticeDispatcher {
             }
         }
         *lock(&self.shared.severities) = ranked;
+    }
+
+    pub(super) fn late_pages(&self) -> &LatePages {
+        &self.shared.late_pages
     }
 
     pub(super) fn set_follower(&self, is_follower: bool) {

@@ -1,4 +1,4 @@
-//! Points the reader of a page to the section of the manual that explains it.
+//! Points the reader of a page to the section of the manual that explains it, or else to a command.
 
 use crate::console::MANUAL_URL;
 use kernel::model::{AlertCause, AlertStatus, Importance, Notice};
@@ -8,8 +8,25 @@ pub(super) fn add_manual_section(notice: &mut Notice, console: Option<&str>) {
     let alert = notice.alert();
     if notice.importance == Importance::Page && alert.status == AlertStatus::Firing {
         let separator = if notice.body.is_empty() || notice.body.ends_with('\n') { "" } else { "\n" };
-        let page = console.map_or_else(|| format!("{MANUAL_URL}/on-call.md"), |url| format!("{url}/on-call"));
-        notice.body += &format!("{separator}What to do: {page}#{}", section(alert.key.cause));
+        let section = section(alert.key.cause);
+        let next = match console {
+            Some(url) => format!("{url}/on-call#{section}"),
+            // A phone cannot open a file of the daemon's host.
+            None if MANUAL_URL.starts_with("file:") => format!("run `{}`", first_command(alert.key.cause)),
+            None => format!("{MANUAL_URL}/on-call.md#{section}"),
+        };
+        notice.body += &format!("{separator}What to do: {next}");
+    }
+}
+
+/// Returns the command that shows the state and the ways out.
+fn first_command(cause: AlertCause) -> &'static str {
+    use AlertCause::*;
+    match cause {
+        Budget | Readiness => "failoverd readiness",
+        Protection => "failoverd services",
+        Takeover | ConfigDrift | Clock | Store | NoLeader | Standalone => "failoverd members",
+        _ => "failoverd status",
     }
 }
 

@@ -17,6 +17,7 @@ use kernel::model::{
 };
 use kernel::notify::alerts::EVENT_ALERT_TTL;
 use kernel::{Engine, Membership};
+use providers::notify::UNIQUE_SOURCE_MARK;
 use providers::sdk::traits::AddressedNotice;
 
 /// Time for which an informational alert stays open if its cause has no end to observe.
@@ -141,7 +142,9 @@ impl OpenAlerts {
                     self.tracked.remove(&alert.key);
                 }
                 let opening = Notice { importance: Importance::Page, ..addressed.notice.clone() };
-                labels.unwrap_or_else(|| self.labels(engine, &alert.key, Some(&opening)))
+                // This release tracks all that it opens, and earlier ones had no unique source.
+                let cluster = self.cluster.clone().filter(|_| !alert.key.cause.is_local());
+                labels.unwrap_or_else(|| AlertLabels { cluster, ..self.labels(engine, &alert.key, Some(&opening)) })
             }
         });
         queue.push(AddressedNotice { notice: addressed.notice.with_alert(alert), routes: addressed.routes });
@@ -174,6 +177,7 @@ impl OpenAlerts {
         let is_follower = matches!(engine.membership(), Membership::Follows { .. });
         self.needs_sync |= is_follower;
         notices.set_follower(is_follower);
+        notices.late_pages().judge(now.wall, |waiting| engine.settled_alerts(now, waiting));
         if notices.take_outbox_changed() {
             self.read_outbox(engine, now, notices);
         }
@@ -328,9 +332,20 @@ impl OpenAlerts {
         let of_notice = || notice.map(|notice| (notice.scenario.clone(), notice.severity.clone()));
         let (scenario, severity) = of_key.or_else(of_notice).unwrap_or_default();
         let pages = notice.is_none_or(|notice| notice.importance == Importance::Page);
-        let cluster = if key.cause.is_local() { None } else { self.cluster.clone() };
+        let cluster =
+            if key.cause.is_local() { None } else { self.cluster.clone().or_else(|| unique_source(engine, key)) };
         AlertLabels { cluster, scenario, severity, pages }
     }
+}
+
+/// Returns the source of an alert that is named after an incident or a run. A daemon that has lost its state numbers
+/// them from 1 again, and a pager would add the new page to an old alert that is acknowledged.
+fn unique_source(engine: &Engine, key: &AlertKey) -> Option<String> {
+    // Customers should see one incident for an outage that lasts.
+    let id = Some(key.owner()).filter(|_| key.cause != AlertCause::Outage)?;
+    let opened = engine.ledger().incidents.get(&id.into()).map(|incident| incident.opened);
+    let since = opened.or_else(|| Some(engine.ledger().runs.get(&id.into())?.started))?;
+    Some(format!("{}{UNIQUE_SOURCE_MARK}{}", engine.settings().name, since.0 / 1000))
 }
 
 impl Tracked {

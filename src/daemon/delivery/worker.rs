@@ -12,12 +12,14 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::alert_copies::AlertCopies;
 use super::digest::{self, DeliveryBatch};
+use super::late_pages::{LatePages, as_settled};
 use super::order::{Bypassed, Overtaking, Queue};
 use super::route::{ReceiverKind, Route};
 use crate::daemon::clock::wall_now;
 use crate::metrics::Metrics;
 use crate::sync::lock;
 use kernel::model::{AlertKey, AlertStatus, Notice, Severity};
+use providers::notify::NotifyFrom;
 use providers::sdk::traits::{Delivery, JournalError, Outbox, OutboxItem, SendError, SendErrorKind};
 
 /// After this many attempts (about a day) a notice is abandoned as undelivered.
@@ -69,6 +71,7 @@ impl Default for Timing {
 pub(super) struct Shared {
     pub(super) outbox: Arc<Mutex<dyn Outbox>>,
     pub(super) alert_copies: AlertCopies,
+    pub(super) late_pages: LatePages,
     pub(super) metrics: Metrics,
     pub(super) timing: Timing,
     /// The severities, the most severe first.
@@ -175,12 +178,19 @@ impl DeliveryWorker {
             let pending = self.fetch_pending();
             let queue = Queue::new(&pending, &bypassed);
             let batch = digest::next_batch(&queue, &self.route, &lock(&self.shared.severities));
-            let Some(batch) = batch else {
+            let Some(mut batch) = batch else {
                 return Ok(if bypassed.is_empty() { self.shared.timing.max_backoff } else { self.backoff() });
             };
             if let Some(delay) = digest::remaining_group_wait(&batch.items[0].notice, wall_now()) {
                 sleep(delay).await;
                 continue;
+            }
+            if batch.items.iter().all(|item| self.shared.late_pages.is_settled(&self.route.name, &item.notice)) {
+                if self.route.keeps_alerts() || self.route.min_importance != NotifyFrom::Info {
+                    self.withhold(&batch)?;
+                    continue;
+                }
+                batch.notice = as_settled(&batch.notice, wall_now());
             }
             if let Err(not_until) = self.limiter.check() {
                 // The queue is read again afterwards: it may then contain a page, or have grown into a backlog.
@@ -204,6 +214,16 @@ impl DeliveryWorker {
             let id = failed.id;
             bypassed.insert(id, overtaking);
         }
+    }
+
+    /// Takes settled pages out of the queue of a receiver at which anything would wake somebody.
+    fn withhold(&self, batch: &DeliveryBatch<'_>) -> Result<(), JournalError> {
+        tracing::info!(route = %self.route.name, subject = %batch.notice.subject, "not sent: it is settled by now");
+        let mut outbox = lock(&self.shared.outbox);
+        batch.items.iter().try_for_each(|item| outbox.settle(item.id, Delivery::Delivered))?;
+        // The event loop must not go on counting its alert as open there.
+        self.shared.is_outbox_changed.store(true, Ordering::Relaxed);
+        Ok(())
     }
 
     fn backoff(&self) -> Duration {
@@ -232,8 +252,10 @@ impl DeliveryWorker {
     }
 
     fn fetch_pending(&self) -> Vec<OutboxItem> {
-        match lock(&self.shared.outbox).pending(&self.route.name, FETCH_LIMIT) {
+        let pending = lock(&self.shared.outbox).pending(&self.route.name, FETCH_LIMIT);
+        match pending {
             Ok(pending) => {
+                self.shared.late_pages.note(&self.route.name, pending.iter().map(|item| &item.notice));
                 self.shared.metrics.notifications_undelivered(&self.route.name, pending.len());
                 pending
             }

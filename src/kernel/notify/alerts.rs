@@ -61,6 +61,24 @@ pub(crate) fn add_journal_alerts(inputs: NotifyInputs<'_>, now: Now, open: &mut 
     }
 }
 
+/// Returns those of `keys` that the journal proves to be settled: the service is back, the question is answered, or the
+/// run goes on. An incident or a run that it does not know proves nothing.
+pub(crate) fn settled_alerts(inputs: NotifyInputs<'_>, now: Now, mut keys: BTreeSet<AlertKey>) -> BTreeSet<AlertKey> {
+    let (ledger, mut open) = (inputs.ledger, BTreeSet::new());
+    add_journal_alerts(inputs, now, &mut open);
+    let down =
+        ledger.open_incidents().filter(|incident| incident.recovered_at(ledger.newest_run_of(incident)).is_none());
+    let down: BTreeSet<&str> =
+        down.flat_map(|incident| [incident.alert_id().as_str(), incident.event_id().as_str()]).collect();
+    keys.retain(|key| {
+        let id = key.owner();
+        let is_known = ledger.incidents.get(&id.into()).is_some() || ledger.runs.get(&id.into()).is_some();
+        // An incident stays open until its region returns.
+        is_known && if key.cause == AlertCause::Incident { !down.contains(id) } else { !open.contains(key) }
+    });
+    keys
+}
+
 fn add_run_alerts(run: &RunLedger, open: &mut BTreeSet<AlertKey>) {
     open.insert(AlertKey::new(AlertCause::Run, &run.id));
     if run.abort.is_none() && !run.is_recovered() {

@@ -1,5 +1,6 @@
 //! Tracks whether each service could be failed over now, and announces changes (L4).
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -28,6 +29,23 @@ const MAX_LISTED_SERVICES: usize = 50;
 const MAX_KEY_SERVICES: usize = 3;
 
 impl StatusView {
+    /// Returns the protection as it is announced. That a service which is down could be failed over is no news, and
+    /// "protected" would read as "all is well", so it counts as in a run.
+    #[doc(hidden)]
+    pub fn protection_to_announce(&self) -> Cow<'_, [Protection]> {
+        let mut protections = Cow::Borrowed(self.protection.as_slice());
+        let outages = self.scenarios.iter().filter(|view| view.incident.is_some() && view.recovered.is_none());
+        for service in outages.filter_map(|view| view.service.as_ref()) {
+            if let Ok(index) = protections.binary_search_by(|entry| entry.service.cmp(service))
+                && protections[index].unprotected.is_none()
+            {
+                let in_outage = Unprotected { reason: Reason::RunActive, detail: String::new() };
+                protections.to_mut()[index].unprotected = Some(in_outage);
+            }
+        }
+        protections
+    }
+
     /// Adds the results of the readiness checks, which the kernel does not make, and their effect on protection
     /// and on the approval requests.
     #[must_use]

@@ -6,6 +6,10 @@ use kernel::model::{Alert, AlertCause, Importance, Notice};
 /// Maximum length of PagerDuty's `dedup_key`, the shortest limit among the providers.
 const MAX_KEY_BYTES: usize = 255;
 
+/// Follows the name of a daemon in the source of an alert, before what makes that unique.
+#[doc(hidden)]
+pub const UNIQUE_SOURCE_MARK: char = '~';
+
 /// Returns the name under which a provider knows the sender of an alert. The members of a cluster share one, so that
 /// a new leader can resolve what the former one opened.
 pub(crate) fn alert_source<'a>(daemon: &'a str, alert: &'a Alert) -> &'a str {

@@ -21,7 +21,7 @@ mod try_notifier;
 pub use error::DeliveryError;
 pub use heartbeat::Heartbeat;
 pub use hosts::hosts;
-pub use lifecycle::{WaitReason, dedicated_alert};
+pub use lifecycle::{UNIQUE_SOURCE_MARK, WaitReason, dedicated_alert};
 pub use receivers::registry::{BuildError, KINDS, NotifyFrom, NotifyRoute, build};
 pub use templating::templates::{AudienceTemplates, Template, Templates};
 

@@ -189,8 +189,10 @@ struct Daemon {
     now: Now,
     records: Vec<JournalRecord>,
     health: BTreeMap<String, Health>,
-    /// The subjects of all pages.
-    pages: Vec<String>,
+    /// The subjects of all pages, with their alerts and times.
+    pages: Vec<(String, AlertKey, WallTime)>,
+    /// The subjects of those whose cause was settled when they were 10 s old, or later.
+    settled: BTreeSet<String>,
     _store: Box<dyn std::any::Any>,
 }
 
@@ -215,6 +217,7 @@ impl Daemon {
             records: Vec::new(),
             health: BTreeMap::new(),
             pages: Vec::new(),
+            settled: BTreeSet::new(),
             _store: Box::new((journal, authority, dir)),
         };
         if is_follower {
@@ -255,7 +258,7 @@ impl Daemon {
                 EngineEffect::Journal(records) => self.records.extend(records),
                 EngineEffect::Notify(notice) => {
                     if notice.importance == Importance::Page {
-                        self.pages.push(notice.subject.clone());
+                        self.pages.push((notice.subject.clone(), notice.alert().key, notice.at));
                     }
                     self.alerts.send(&self.engine, self.now, &self.notices, notice, &mut queue);
                 }
@@ -285,6 +288,11 @@ impl Daemon {
                 self.handle(EngineEvent::Probed { probe: probe.name, started: self.now.mono, observation });
             }
             self.handle(EngineEvent::Tick);
+            let open = self.engine.open_alerts(self.now);
+            let ended = self.pages.iter().filter(|(_, key, at)| {
+                key.cause != AlertCause::Blind && !open.contains(key) && self.now.wall.since(*at) >= 10 * second
+            });
+            self.settled.extend(ended.map(|(subject, ..)| subject.clone()));
             let queue = self.alerts.reconcile(&self.engine, self.now, &self.notices);
             self.enqueue(&queue);
         }
@@ -372,7 +380,8 @@ async fn run_seed(settings: &Settings, seed: u64) {
     sleep(2 * SLOW).await;
     daemon.converge(&[pager, alertmanager], &daemon.expected_alerts(), &format!("seed {seed}")).await;
     for receiver in &receivers {
-        let lost: Vec<_> = daemon.pages.iter().filter(|subject| !receiver.has(subject)).collect();
+        let due = daemon.pages.iter().map(|(subject, ..)| subject).filter(|subject| !daemon.settled.contains(*subject));
+        let lost: Vec<_> = due.filter(|subject| !receiver.has(subject)).collect();
         assert!(lost.is_empty(), "seed {seed}: {lost:?}");
         assert_eq!(lock(&receiver.0).early_requests, 0, "seed {seed}: Retry-After was ignored");
     }
@@ -388,7 +397,7 @@ async fn run_seed(settings: &Settings, seed: u64) {
 
 /// `ALERT_SEEDS` sets the number of seeds.
 #[tokio::test]
-async fn receivers_end_with_the_open_alerts_and_every_page() {
+async fn receivers_end_with_the_open_alerts_and_every_page_that_is_not_settled() {
     let seeds = std::env::var("ALERT_SEEDS").map_or(6, |seeds| seeds.parse().unwrap());
     let settings = settings(3);
     for seed in 0..seeds {

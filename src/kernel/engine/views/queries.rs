@@ -292,6 +292,12 @@ impl Engine {
         open
     }
 
+    /// Returns those of these alerts of incidents and runs that need nobody any more.
+    #[doc(hidden)]
+    pub fn settled_alerts(&self, now: Now, keys: BTreeSet<AlertKey>) -> BTreeSet<AlertKey> {
+        crate::notify::alerts::settled_alerts(self.inputs().for_notices(), now, keys)
+    }
+
     /// Returns notices that open the alerts of the journal at a receiver that may have missed them. A new process or
     /// leader opens the other alerts by itself.
     pub fn restate_alerts(&self, now: Now) -> Vec<Notice> {

@@ -153,6 +153,12 @@ impl AlertKey {
         self.subject == "*"
     }
 
+    /// Returns the subject without a step or a duty: the ID of the incident or the run, if the alert belongs to one.
+    #[doc(hidden)]
+    pub fn owner(&self) -> &str {
+        self.subject.split('/').next().unwrap_or_default()
+    }
+
     pub(crate) fn of_step(cause: AlertCause, run: &RunId, step: &StepName) -> Self {
         Self::new(cause, format_args!("{run}/{step}"))
     }

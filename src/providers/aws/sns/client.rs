@@ -109,8 +109,19 @@ fn sanitize_subject(text: &str) -> Option<String> {
             _ => '?',
         })
         .collect();
-    let truncated: String = ascii.trim().chars().take(MAX_SUBJECT_CHARS).collect();
-    (!truncated.is_empty()).then_some(truncated)
+    Some(shorten(ascii.trim())).filter(|subject| !subject.is_empty())
+}
+
+/// Ends a long subject, which is ASCII, after a clause or else after a word. The body has all of it.
+fn shorten(subject: &str) -> String {
+    const MARK: &str = " ...";
+    if subject.len() <= MAX_SUBJECT_CHARS {
+        return subject.to_owned();
+    }
+    let room = &subject[..=MAX_SUBJECT_CHARS - MARK.len()];
+    let clause = [". ", "? ", "; ", ", "].iter().filter_map(|end| room.rfind(end)).max();
+    let end = clause.filter(|end| *end >= room.len() / 2).map(|end| end + 1).or_else(|| room.rfind(' '));
+    format!("{}{MARK}", room[..end.unwrap_or(room.len() - 1)].trim_end_matches([',', ';']))
 }
 
 /// Makes a body valid for SNS: not empty and at most 256 KiB.
@@ -164,6 +175,9 @@ mod tests {
         );
         assert_eq!(sanitize_subject("Übung").as_deref(), Some("?bung"));
         assert_eq!(sanitize_subject(" \n "), None);
+        let long =
+            "P1 shop: run RUN-20270103-001 done, 42 s after the outage began (RTO 15 min); shop runs in us-west-2 now";
+        assert!(sanitize_subject(long).unwrap().ends_with("(RTO 15 min) ..."));
         assert_eq!(sanitize_subject(&"x".repeat(500)).map(|text| text.len()), Some(99));
     }
 

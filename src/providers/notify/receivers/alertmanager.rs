@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 
 use crate::notify::delivery::Delivery;
 use crate::notify::error::DeliveryError;
-use crate::notify::lifecycle::alert_source;
+use crate::notify::lifecycle::{UNIQUE_SOURCE_MARK, alert_source};
 use crate::notify::parameters::{NotifierContext, ReceiverParameters, validate_endpoint};
 use crate::notify::try_notifier::TryNotifier;
 use crate::sdk::clients::Clients;
@@ -105,7 +105,10 @@ impl Alertmanager {
         label("alertname", if kind.is_some() { "FailoverdNotice" } else { "FailoverdIncident" });
         kind.iter().for_each(|kind| label("kind", kind));
         label(if alert.key.cause == Cause::Incident { "incident" } else { "failoverd_alert" }, &alert.key.to_string());
-        label("daemon", alert_source(&self.daemon, &alert));
+        // Routes and silences match the plain name.
+        let source = alert_source(&self.daemon, &alert);
+        let is_own = source.strip_prefix(self.daemon.as_str()).is_some_and(|rest| rest.starts_with(UNIQUE_SOURCE_MARK));
+        label("daemon", if is_own { self.daemon.as_str() } else { source });
         let AlertLabels { scenario, severity, pages, .. } = alert.labels.clone().unwrap_or_else(|| AlertLabels {
             cluster: None,
             scenario: notice.scenario.clone(),

@@ -184,6 +184,8 @@ async fn each_pending_action_has_its_own_alert() -> Result<()> {
     };
     shop.break_api();
     wait_for_alert("/escalation", "trigger").await?;
+    let is_unique = |event: &Value| event["dedup_key"].as_str().is_some_and(|key| key.contains('~'));
+    assert!(received_at(&shop, "/v2/enqueue").iter().any(is_unique), "a lost state would repeat the key");
     shop.run_ok(&["ack"]).await?;
     wait_for_alert("/escalation", "resolve").await?;
     wait_for_alert("/question", "trigger").await?;
