@@ -74,7 +74,8 @@ impl KeptConfig {
 pub(crate) fn file_with_secret(texts: &SourceTexts) -> Option<&Path> {
     let has_secret = |text: &str| {
         // The key `secret` holds the name of one, in Secrets Manager or Kubernetes.
-        let text = [" secret = ", "\nsecret = ", ".secret = "]
+        // The examples have a placeholder in their comments, and `take.token` says where a response has one.
+        let text = [" secret = ", "\nsecret = ", ".secret = ", ":PASSWORD@", "take.token = "]
             .iter()
             .fold(text.to_owned(), |text, key| text.replace(key, " "));
         redact(&text, &[]) != text
@@ -193,6 +194,8 @@ mod tests {
     fn file_with_a_secret_is_told_from_one_that_names_a_secret() {
         let has_secret = |text: &str| file_with_secret(&files(text)).is_some();
         assert!(has_secret("# was postgresql://shop:hunter2@db/shop"));
+        assert!(!has_secret(include_str!("../../../config/examples/mysql.toml")));
+        assert!(!has_secret("steps = [{ take.token = \"/token\" }]"));
         assert!(!has_secret("put = { secret = \"shop/db\" }\npassword = { file = \"/etc/password\" }"));
     }
 }
