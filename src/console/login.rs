@@ -109,12 +109,13 @@ pub(super) async fn callback(State(console): Shared, request: request::Parts) ->
     };
     // Keep only the groups that have a role, because hundreds would not fit in a cookie.
     let entries = user.groups.iter().map(|group| format!("oidc:{group}"));
-    let entries: Vec<String> = entries.filter(|entry| console.parts.gate.role_of_entry(entry).is_some()).collect();
+    let mut entries: Vec<String> = entries.filter(|entry| console.parts.gate.role_of_entry(entry).is_some()).collect();
     if entries.is_empty() {
         console.audit_rejection(address, &format!("sign in as {:.128}, who has no role", user.name));
         let reason = user.explain_missing_role();
         return render::login(StatusCode::FORBIDDEN, true, &attempt.next, &reason);
     }
+    entries.extend(user.login.map(|login| format!("{}{login:.64}", Caller::LOGIN)));
     let caller = Caller::Vouched { name: user.name, entries, subject: Some(user.subject) };
     start_session(&console, caller, access.session, &attempt.next)
 }

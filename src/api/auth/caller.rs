@@ -6,7 +6,7 @@ use sha2::{Digest, Sha256};
 
 use super::peer::{Gate, Peer, Role};
 use crate::api::handle::Handle;
-use kernel::model::access::Credential;
+use kernel::model::access::{Credential, with_login};
 use kernel::model::text;
 use kernel::model::token::Token;
 use providers::sdk::hex;
@@ -63,18 +63,25 @@ pub(crate) fn identify_token(gate: &Gate, token: &Token) -> Option<Identity> {
 }
 
 impl Caller {
+    /// Begins the entry that holds the name of a login. It has no role.
+    pub(crate) const LOGIN: &str = "login:";
+
     /// Resolves the caller's name and role. Returns `None` if the caller has no role.
     pub fn identify(&self, gate: &Gate, handle: &dyn Handle) -> Option<Identity> {
         match self {
             Self::Local(peer) => gate.role(*peer).map(|role| Identity { by: gate.name(*peer), role }),
             Self::Token(hash) => identify_token(gate, handle.tokens().iter().find(|token| token.hash == *hash)?),
             Self::Vouched { name, entries, subject } => {
+                let (logins, entries): (Vec<_>, Vec<_>) =
+                    entries.iter().partition(|entry| entry.starts_with(Self::LOGIN));
                 let (role, entry) =
-                    entries.iter().filter_map(|entry| Some((gate.role_of_entry(entry)?, entry))).max()?;
+                    entries.into_iter().filter_map(|entry| Some((gate.role_of_entry(entry)?, entry))).max()?;
                 // Strip parentheses: they state how the caller authenticated, and only the daemon may add that.
                 let name: String = text::escape_line(name).chars().filter(|c| !"()".contains(*c)).take(128).collect();
                 let credential = Credential { subject: subject.as_deref(), ..Credential::default() };
-                Some(Identity { by: credential.identity(&format!("{name} ({entry})")), role })
+                let by = credential.identity(&format!("{name} ({entry})"));
+                let by = logins.iter().fold(by, |by, login| with_login(&by, &login[Self::LOGIN.len()..]));
+                Some(Identity { by, role })
             }
         }
     }

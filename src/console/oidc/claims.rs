@@ -24,6 +24,8 @@ pub(in crate::console) struct User {
     pub(in crate::console) name: String,
     /// A hash of the issuer and the subject.
     pub(in crate::console) subject: String,
+    /// The name with which the user logs in, which may also be that of an account on the daemon's host.
+    pub(in crate::console) login: Option<String>,
     pub(in crate::console) groups: Vec<String>,
     /// Set if the provider did not send the groups.
     missing_groups: Option<String>,
@@ -108,7 +110,8 @@ impl Claims<'_> {
             })
         };
         let subject = hex::encode(&Sha256::digest(format!("{issuer} {}", self.id_token["sub"]))[..8]);
-        Ok(User { name: name.to_owned(), subject, groups, missing_groups })
+        let login = self.get("preferred_username").and_then(Value::as_str).map(str::to_owned);
+        Ok(User { name: name.to_owned(), subject, login, groups, missing_groups })
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::model::WallTime;
-use crate::model::access::{Credential, is_same_person, user_name};
+use crate::model::access::{Credential, is_same_person, login_name, user_name};
 
 /// Maximum number of names retained for each user of an identity provider.
 const MAX_NAMES: usize = 16;
@@ -45,13 +45,28 @@ impl SignIns {
         self.signed_out.insert(session, until);
     }
 
-    /// Returns true if both identities may belong to one person, also under a name that this person had earlier.
+    /// Returns true if both identities may belong to one person, also under an earlier name or the name of a login.
     pub(crate) fn is_same_person(&self, left: &str, right: &str) -> bool {
         let was_named = |user: &str, other: &str| {
             let names = Credential::of(user).subject.and_then(|subject| self.names.get(subject));
-            Credential::of(other).subject.is_none()
-                && names.into_iter().flatten().any(|name| is_same_person(name, other))
+            let mut names = names.into_iter().flatten().map(String::as_str).chain(login_name(user));
+            Credential::of(other).subject.is_none() && names.any(|name| is_same_person(name, other))
         };
         is_same_person(left, right) || was_named(left, right) || was_named(right, left)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn login_name_merges_approvals_and_nothing_else() {
+        use crate::model::access::with_login;
+        let user = with_login("a.smith@shop.example (oidc:sre) [subject 1a]", "ann");
+        let sign_ins = SignIns::default();
+        assert!(sign_ins.is_same_person(&user, "ann (uid 1000)") && !sign_ins.is_same_person(&user, "bob (uid 1001)"));
+        assert!(!is_same_person(&user, "ann (uid 1000)"), "it would end her pause");
+        assert_eq!(Credential::of(&with_login(&user, "x, program")), Credential::of(&user));
     }
 }

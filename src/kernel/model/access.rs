@@ -84,6 +84,21 @@ impl<'a> Credential<'a> {
     }
 }
 
+/// Adds the name with which a user logs in at the identity provider to an identity that has a subject. It grants
+/// nothing, and only makes two approvals one.
+#[doc(hidden)]
+pub fn with_login(identity: &str, login: &str) -> String {
+    let is_plain = (1..=64).contains(&login.len()) && login.chars().all(|c| c.is_alphanumeric() || "._@-".contains(c));
+    match identity.strip_suffix(']') {
+        Some(start) if is_plain && !is_same_person(identity, login) => format!("{start}, login {login}]"),
+        _ => identity.to_owned(),
+    }
+}
+
+pub(crate) fn login_name(identity: &str) -> Option<&str> {
+    split_identity(identity).1.split(", ").find_map(|detail| detail.strip_prefix("login "))
+}
+
 fn split_identity(identity: &str) -> (&str, &str) {
     identity.strip_suffix(']').and_then(|rest| rest.rsplit_once(" [")).unwrap_or((identity, ""))
 }
