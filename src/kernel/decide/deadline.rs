@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::decide::approval::forecast::time_for_dependents;
 use crate::decide::context::Inputs;
+use crate::decide::placement::observe::delays::Delays;
 use crate::decide::placement::observe::fault::outage_start;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::policy::{decide_by, time_to_decide};
@@ -41,6 +42,28 @@ pub(crate) fn time_to_answer(
     own.min(early.max(notice))
 }
 
+/// Returns the time that people are given to answer: also the replay and the caches of resolvers count towards the RTO.
+/// It changes no decision. Where the failover starts by itself, or that time has passed, it is [`time_to_answer`].
+pub(crate) fn time_shown(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, incident: &Incident) -> Duration {
+    let last = time_to_answer(inputs, now, scenario, incident);
+    let plan = scenario.plan.as_ref().and_then(|plan| inputs.settings.plan(plan));
+    let delays = plan.map(|plan| Delays::of(inputs, scenario).expected(plan)).unwrap_or_default();
+    let within_rto = time_to_decide(inputs, now, scenario, incident).saturating_sub(delays);
+    if within_rto.is_zero() || scenario.on_no_answer == OnNoAnswer::Failover { last } else { last.min(within_rto) }
+}
+
+/// Returns the deadline of a request as people are told it.
+pub(crate) fn deadline_shown(
+    inputs: Inputs<'_>,
+    now: Now,
+    scenario: &ScenarioSettings,
+    incident: &Incident,
+    until: WallTime,
+) -> WallTime {
+    let shown = time_shown(inputs, now, scenario, incident);
+    if shown < time_to_answer(inputs, now, scenario, incident) { until.min(now.wall + shown) } else { until }
+}
+
 /// True if a service that this one has waited for was moved for want of an answer. One request was for both.
 fn follows_unanswered_move(inputs: Inputs<'_>, scenario: &ScenarioSettings, incident: &Incident) -> bool {
     let dependencies = inputs.decider.service(&scenario.service).into_iter().flat_map(|service| &service.after);
@@ -54,7 +77,7 @@ fn follows_unanswered_move(inputs: Inputs<'_>, scenario: &ScenarioSettings, inci
 pub(crate) fn answer_by(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, outage_start: WallTime) -> WallTime {
     let own = decide_by(inputs.settings, inputs.ledger, scenario, outage_start);
     let Some(incident) = inputs.ledger.open_incident(&scenario.name) else { return own };
-    let remaining = time_to_answer(inputs, now, scenario, incident);
+    let remaining = time_shown(inputs, now, scenario, incident);
     if remaining < time_to_decide(inputs, now, scenario, incident) { now.wall + remaining } else { own }
 }
 

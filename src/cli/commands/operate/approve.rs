@@ -96,9 +96,15 @@ pub(crate) async fn approve(context: &Context, args: &ApproveArgs) -> Result<(),
     };
     let incident = select_incident(&incidents, args.incident.as_deref(), "waits for approval", is_pending)?;
     let scenario = context.client.explain(Some(&incident.scenario)).await?.pop();
+    // The journal has the time at which `on_no_answer` applies, and the page gave the one that meets the RTO.
+    let mut shown = incident.clone();
+    if let Some(Decision::AskApproval { until }) = scenario.as_ref().and_then(|scenario| scenario.decision.as_ref()) {
+        shown.decision = Some(Decision::AskApproval { until: *until });
+        shown.approval.iter_mut().for_each(|approval| approval.until = *until);
+    }
     let text = format!(
         "{}{}",
-        render_incident(incident, now(), &context.style),
+        render_incident(&shown, now(), &context.style),
         scenario.as_ref().map_or(String::new(), |scenario| format_impact(
             scenario,
             args.allow_data_loss,

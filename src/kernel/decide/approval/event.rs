@@ -8,7 +8,7 @@ use crate::decide::approval::authorization::{current_authorization, valid_approv
 use crate::decide::approval::forecast::forecast;
 use crate::decide::approval::impact::impact;
 use crate::decide::context::Inputs;
-use crate::decide::deadline::time_to_answer;
+use crate::decide::deadline::time_shown;
 use crate::decide::guards::limits::restraint;
 use crate::decide::guards::target::data_loss_hold;
 use crate::decide::maintenance::blocking_window;
@@ -182,7 +182,7 @@ fn build_request(
         covered.iter().map(|candidate| target_region(inputs.settings, candidate.scenario)).collect();
     let region = incidents.iter().find_map(|incident| incident.objectives.as_ref()?.region.clone());
     let open = covered.iter().filter(|candidate| candidate.state == ApprovalState::Open && candidate.is_asked);
-    let remaining = open.map(|candidate| time_to_answer(inputs, now, candidate.scenario, candidate.incident));
+    let remaining = open.map(|candidate| time_shown(inputs, now, candidate.scenario, candidate.incident));
     let epoch = inputs.ledger.epoch.next();
     Some(RequestView {
         event: EventName::of(event),

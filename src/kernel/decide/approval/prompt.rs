@@ -2,7 +2,7 @@
 
 use crate::decide::approval::impact::impact;
 use crate::decide::context::Inputs;
-use crate::decide::deadline::answer_by;
+use crate::decide::deadline::{answer_by, deadline_shown};
 use crate::decide::decider::Decider;
 use crate::decide::guards::limits::restraint;
 use crate::decide::placement::observe::delays::Delays;
@@ -91,7 +91,7 @@ pub(crate) fn format_approval_request(
         action: target.as_ref().ok_or(plan_name(scenario)),
         loss: &describe_loss([&impact(inputs, now, scenario)]),
         approvers: decider.required_approvals(scenario),
-        until,
+        until: deadline_shown(inputs, now, scenario, incident, until),
         incident: &incident.id,
         acts_unanswered: scenario.on_no_answer == OnNoAnswer::Failover && cautions.is_empty(),
     };

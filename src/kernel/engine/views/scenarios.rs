@@ -3,7 +3,7 @@
 use crate::decide::approval::authorization::current_authorization;
 use crate::decide::approval::prompt::{describe_stakes, no_quorum_reason};
 use crate::decide::context::Inputs;
-use crate::decide::deadline::answer_by;
+use crate::decide::deadline::{answer_by, deadline_shown};
 use crate::decide::decision::decide;
 use crate::decide::guards::correlate::explain_choice;
 use crate::decide::guards::evaluate::all_guards;
@@ -21,7 +21,7 @@ use crate::engine::views::protection::Evaluated;
 use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::response::guard_name::GuardName;
-use crate::model::{HumanDuration, Now, OnNoAnswer, ScenarioSettings};
+use crate::model::{Decision, HumanDuration, Now, OnNoAnswer, ScenarioSettings};
 use crate::report::view::{ChoiceView, GuardView, ScenarioView};
 use crate::wording::names::moves_together;
 use crate::wording::views::{GuardDetail, NothingToCheck};
@@ -71,7 +71,12 @@ pub(crate) fn scenario_view(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) 
         // The maximum extent comes from the journal. The unknown part is current.
         extent: incident.and_then(|incident| Some(inputs.monitor.with_unclear(incident.extent.clone()?, now.mono))),
         choice: incident.and_then(|incident| explain_choice(inputs, now, index, incident)),
-        decision: incident.map(|incident| decide(inputs, now, index, scenario, incident).0.into()),
+        decision: incident.map(|incident| match decide(inputs, now, index, scenario, incident).0.into() {
+            Decision::AskApproval { until } => {
+                Decision::AskApproval { until: deadline_shown(inputs, now, scenario, incident, until) }
+            }
+            decision => decision,
+        }),
         guards: guard_views(inputs, now, index, incident, &guards),
         plan: scenario.plan.clone(),
         plan_hash: inputs.decider.plan_hash(scenario).cloned(),

@@ -239,3 +239,29 @@ fn late_approval_is_asked_for_again_when_its_switchover_is_given_up() {
     case.obey_page();
     case.expect(30, |case| case.serves(SHOP, B));
 }
+
+#[test]
+fn outage_and_question_are_settled_by_the_recovery_and_not_before() {
+    let mut case = Case::new(Setup { mode: Mode::Approve, ..Setup::default() });
+    case.lose(A);
+    case.expect(30, |case| case.pages("failoverd approve") == 1);
+    let keys = |id: &str| [AlertCause::Incident, AlertCause::Question].map(|cause| AlertKey::new(cause, id));
+    let (own, unknown) = (keys(case.incident().as_str()), keys("INC-19990101-001"));
+    let settled = |case: &Case| {
+        let now = Now { wall: case.status().at, mono: MonoTime::ZERO };
+        case.engine().settled_alerts(now, own.iter().chain(&unknown).cloned().collect())
+    };
+    assert!(settled(&case).is_empty());
+    case.obey_page();
+    case.expect(30, |case| settled(case) == own.iter().cloned().collect());
+    assert!(case.serves(SHOP, B));
+}
+
+#[test]
+fn deadline_that_is_shown_leaves_time_for_the_ttl() {
+    let mut case = Case::new(Setup { mode: Mode::Approve, ..Setup::default() });
+    case.lose(A);
+    case.expect(30, |case| case.pages("failoverd approve") == 1);
+    let shown = case.status().requests[0].until.expect("a deadline");
+    assert_eq!(case.deadline().since(shown), Duration::from_secs(1), "the link works until `on_no_answer` applies");
+}
