@@ -61,7 +61,7 @@ fn read_arguments(mut command: clap::Command) -> ArgMatches {
         let flag = Arg::new("help-all").long("help-all").action(ArgAction::HelpShort).hide(true);
         command = command.help_template(help::FULL_TEMPLATE).arg(flag);
     }
-    command.get_matches()
+    help::with_examples(command, "").get_matches()
 }
 
 /// The whole command line.
@@ -136,7 +136,7 @@ fn with_verbs<V: Subcommand>(mut command: clap::Command) -> clap::Command {
 /// What to do.
 #[derive(Clone, Debug, Subcommand)]
 pub enum CliCommand {
-    /// Write a first configuration, from prompts or from your existing infrastructure
+    /// Write a first configuration: from your AWS account or Kubernetes cluster, or from a few questions
     ///
     /// The file is in mode alert-only. What was guessed, or could not be carried over, is listed in the output and at
     /// the top of the file. Secrets are not copied: they become references to files.

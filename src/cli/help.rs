@@ -1,5 +1,7 @@
 //! The text of `failoverd --help`. clap cannot group subcommands, so their list is written here.
 
+use clap::builder::{Resettable, StyledStr};
+
 /// The template of `--help`: the commands that take declared services through an outage and back.
 pub(super) const TEMPLATE: &str = "\
 {about-with-newline}
@@ -119,3 +121,123 @@ Exit codes:
   6  readiness: some checks could not be made
 
 `failoverd COMMAND --help` shows the options of a command.";
+
+/// The most common use of each command.
+const EXAMPLES: &str = r#"
+init --aws --primary-region us-east-1 --backup-region us-west-2
+check
+run --config failoverd.toml
+test --random 100
+diff failoverd.toml new.toml
+reload
+plan shop
+notify test pager
+expand
+actions postgres.promote
+probes http
+iam --account 123456789012
+rbac failoverd.toml --document=west
+token create ci --role operator --expires 90d
+token list
+token revoke ci
+agent --check
+schema
+completions bash
+man --out man
+status
+services
+readiness --now
+drill shop --target staging --watch
+switchover shop --to west --watch
+execute rollback --set app=api
+pause --service shop --for 30m --reason upgrade
+resume --service shop
+mode approve
+notices
+events
+incidents --limit 5
+explain shop
+ack
+approve shop --watch
+deny shop
+failover shop --watch
+watch
+runs --limit 5
+step retry promote-postgres
+step skip healthy
+step approve cutover
+step done call-bank
+abort
+declare P0 "A payment key has leaked" --since 20m
+close --note "The key is replaced"
+reprotect shop --watch
+failback shop --watch
+report shop
+follow-up list
+follow-up done INC-20270115-001 post-mortem
+matrix --markdown
+slo
+scorecard
+grade INC-20270115-001 right
+backtest --history --sweep fall=2..4
+replay INC-20270115-001
+audit verify
+audit list --last 20
+cluster init --members a=10.0.1.5@east,b=10.0.2.5@west,c=10.0.3.5@north
+cluster check
+members
+hand-over b
+witness north
+certs init
+certs issue north --domain north --host witness.shop.example
+certs show north.crt"#;
+
+fn examples_of(command: &str) -> impl Iterator<Item = &'static str> {
+    EXAMPLES
+        .lines()
+        .filter(move |line| line.strip_prefix(command).is_some_and(|rest| rest.is_empty() || rest.starts_with(' ')))
+}
+
+/// Lays out the help of each subcommand: its purpose, an example, its own options, the global ones, and then details.
+/// `parent` is the start of its full name.
+pub(super) fn with_examples(command: clap::Command, parent: &str) -> clap::Command {
+    let apart = |arg: clap::Arg| if arg.is_global_set() { arg.help_heading("Global options") } else { arg };
+    command.mut_args(apart).mut_subcommands(|verb| {
+        let name = format!("{parent}{}", verb.get_name());
+        let examples: String = examples_of(&name).map(|line| format!("  failoverd {line}\n")).collect();
+        let long = verb.get_long_about().map(ToString::to_string).unwrap_or_default();
+        let details = long.split_once("\n\n").map(|(_, details)| details.to_owned());
+        let end: Vec<String> = details.into_iter().chain(verb.get_after_help().map(ToString::to_string)).collect();
+        let verb = if long.is_empty() { verb } else { verb.after_long_help(end.join("\n\n")) };
+        let template = format!(
+            "{{about-with-newline}}\nExample:\n{examples}\n{{usage-heading}} {{usage}}\n\n{{all-args}}{{after-help}}"
+        );
+        let verb = verb.long_about(Resettable::<StyledStr>::Reset).help_template(template);
+        with_examples(verb, &format!("{name} "))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::args::CommandLine;
+
+    #[test]
+    fn each_command_has_an_example_that_it_accepts() {
+        let cli = with_examples(CommandLine::command(), "");
+        for verb in cli.get_subcommands().filter(|verb| !verb.is_hide_set()) {
+            let own = verb.get_subcommands().map(|own| format!("{} {}", verb.get_name(), own.get_name()));
+            for name in own.chain([verb.get_name().to_owned()]) {
+                assert!(examples_of(&name).next().is_some(), "{name}");
+            }
+        }
+        for example in EXAMPLES.trim().lines() {
+            let words = example.split('"').enumerate().flat_map(|(index, text)| match index % 2 {
+                0 => text.split_whitespace().collect(),
+                _ => vec![text],
+            });
+            let parsed = cli.clone().try_get_matches_from(std::iter::once("failoverd").chain(words));
+            parsed.unwrap_or_else(|error| panic!("{example}: {error}"));
+        }
+    }
+}

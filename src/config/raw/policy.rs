@@ -60,7 +60,7 @@ pub struct Policy {
 }
 
 /// Route flap damping (RFC 2439) for probes. Each change between up and down adds a penalty of 1000, which decays over
-/// time. While a probe is suppressed, a scenario that needs it to be down does not act.
+/// time. While a probe is suppressed, its failure starts no failover.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FlapDampingTable {

@@ -27,6 +27,9 @@ use providers::sdk::config::diagnostics::diagnostic::{Diagnostics, Level};
 use providers::sdk::config::diagnostics::report::file_diagnostic;
 use providers::sdk::config::text_file;
 
+/// The number of remarks that a terminal shows.
+const MAX_NOTES: usize = 3;
+
 /// Runs `failoverd check`.
 ///
 /// # Errors
@@ -38,13 +41,15 @@ pub fn check(global: &Global, inspect: bool, explain: bool) -> Result<(), Failur
     let settings = &loaded.settings;
     let budgets = recovery_budgets(settings);
     let (objectives, regions) = (objectives(settings, &budgets), region_outlooks(&loaded, &budgets));
-    let mut notes = Vec::from_iter(resolver_note(&loaded));
-    notes.extend(pause_note(settings));
-    notes.extend(aws_timing_notes(&loaded, &budgets));
-    notes.extend(layout_notes(&loaded));
+    // What may keep a failover from happening comes first, and what only explains last.
+    let mut notes = layout_notes(&loaded);
+    notes.extend(secret_note(&loaded));
+    notes.extend(approver_note(&loaded));
     notes.extend(unit_notes(&loaded));
     notes.extend(waves_note(settings));
-    notes.extend(secret_note(&loaded));
+    notes.extend(pause_note(settings));
+    notes.extend(aws_timing_notes(&loaded, &budgets).into_iter().rev());
+    notes.extend(resolver_note(&loaded));
     let api_load = ApiLoad::predict(&loaded);
     notes.extend(api_notes(&api_load));
     let receivers: Vec<&str> = loaded.file.notify.keys().map(String::as_str).collect();
@@ -78,11 +83,24 @@ pub fn check(global: &Global, inspect: bool, explain: bool) -> Result<(), Failur
     }
     text.push_str(&format_summary(&loaded, &style));
     text.push_str(&render_objectives(&merge_directions(settings, &objectives), &style));
-    text.extend(notes.iter().map(|note| style.paint(Tone::Dim, &style.wrap(note)) + "\n"));
+    // A log keeps all.
+    let shown = if explain || style.width.is_none() { notes.len() } else { MAX_NOTES };
+    text.extend(notes.iter().take(shown).map(|note| style.paint(Tone::Dim, &style.wrap(note)) + "\n"));
+    if let more @ 1.. = notes.len().saturating_sub(shown) {
+        text.push_str(&style.paint(Tone::Dim, &format!("… and {more} more: `failoverd check --explain`\n")));
+    }
 
     text.push_str(&render_regions(&regions, &style));
     text.extend(explanations.iter().map(|explanation| style.wrap(&format!("\n{explanation}\n"))));
     print(&text)
+}
+
+/// Says how one person can count as two approvers.
+fn approver_note(loaded: &Loaded) -> Option<String> {
+    let needs_several = loaded.settings.scenarios.iter().any(|scenario| scenario.approvals > 1);
+    let note = "An approval through `kubectl exec` or a login as root has no person's name. Whoever can do that and has a \
+                name too, by a link, a token or an account, counts as two approvers.";
+    needs_several.then(|| note.to_owned())
 }
 
 /// Fails if no file sets anything, which is what a full disk or a failed template leaves.

@@ -411,3 +411,14 @@ estimate = "5m"
     assert!(messages[0].contains("rto_out_of_reach"), "{messages:?}");
     assert_eq!(errors(&text("10m")), [""; 0]);
 }
+
+#[test]
+fn text_that_only_chooses_a_step_should_list_its_values() {
+    let warns = |parameter: &str| {
+        let step = "[plans.p.steps.a]\nwhen = { param = 'from', is = 'dump' }\nwait = '1s'";
+        let codes =
+            ConfigDir::new(&format!("{HEADER}[plans.p.parameters.from]\n{parameter}\n{step}")).codes_except(&[]);
+        codes.iter().any(|code| code == "parameter_without_values")
+    };
+    assert!(warns("default = 'dump'") && !warns("one_of = ['dump', 'archive']"));
+}

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 
 use kernel::model::execution::reference::Reference;
 use kernel::model::template::{render_template, template_identifier};
-use kernel::model::{Plan, Step, StepGuard, StepName, Work};
+use kernel::model::{Parameter, ParameterKind, Plan, Step, StepGuard, StepName, Work};
 use kernel::plan::ancestors;
 use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::diagnostics::suggest;
@@ -16,8 +16,33 @@ use providers::sdk::config::path::Path;
 /// The output names of each step.
 pub type Outputs = BTreeMap<StepName, BTreeSet<String>>;
 
+/// Warns of a text that only chooses between steps and may be anything: a mistyped one would skip them all.
+fn validate_tested_parameters(report: &mut Report<'_>, steps_at: &Path, plan: &Plan) {
+    let is_free = |parameter: &&Parameter| parameter.kind == ParameterKind::Text && parameter.one_of.is_empty();
+    for Parameter { name, .. } in plan.parameters.iter().filter(is_free) {
+        let refers = |value: &serde_json::Value| {
+            Reference::find_all(value)
+                .iter()
+                .any(|(_, found)| matches!(found, Reference::Parameter(own) if own == name))
+        };
+        let is_used = |step: &Step| {
+            step.work.action().map(|spec| &spec.params).into_iter().chain(step.terms.values.values()).any(refers)
+        };
+        let tests = |guard: &StepGuard| matches!(guard, StepGuard::Parameter { value, .. } if refers(value));
+        if let Some(step) = plan.steps.iter().find(|step| step.terms.when.iter().any(tests))
+            && !plan.steps.iter().any(is_used)
+        {
+            let message =
+                format!("`{name}` may be any text, so a mistyped value skips this step, and the run counts as done");
+            let fix = format!("list its values in `parameters.{name}.one_of`");
+            report.warn("parameter_without_values", &steps_at.key(step.name.as_str()).key("when"), message, fix);
+        }
+    }
+}
+
 /// Reports references to missing outputs, and message templates that cannot be rendered.
 pub fn validate(report: &mut Report<'_>, steps_at: &Path, plan: &Plan, outputs: &Outputs) {
+    validate_tested_parameters(report, steps_at, plan);
     for step in &plan.steps {
         let at = steps_at.key(step.name.as_str());
         // Few steps refer to another, and in a long plan each search is long.
