@@ -56,10 +56,11 @@ function prepare(root) {
 function show(html) {
   const tiles = () => [...main.querySelectorAll("a.tile")];
   const before = new Map(tiles().map((tile) => [tile.dataset.key, [tile, tile.getBoundingClientRect()]]));
-  const wasQuiet = main.querySelector(".live.quiet");
+  const stage = () => [".live.outage", ".question button", "[data-key=choice]"].map((part) => Boolean(main.querySelector(part))).join();
+  const earlier = stage();
   merge(main, prepare(new DOMParser().parseFromString(html, "text/html").body));
-  // The reply to a button is not about the next outage.
-  if (wasQuiet && main.querySelector(".live.outage")) document.getElementById("said")?.remove();
+  // The reply to a button is out of date once an outage or a question has begun or ended.
+  if (stage() !== earlier) document.getElementById("said")?.remove();
   document.title = `${main.querySelector("h1")?.textContent} · failoverd`;
   if (matchMedia("(prefers-reduced-motion)").matches) return;
   for (const tile of tiles()) {

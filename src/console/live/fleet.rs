@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::elements::Tone;
-use super::runs::schedule::{expected_end, is_stopped};
+use super::runs::schedule::{expected_end, is_clean_up, is_stopped};
 use crate::console::snapshot::{SHOW_FINISHED_FOR, Snapshot};
 use kernel::model::{Decision, HoldReason, RegionName, RunId, RunResult, ScenarioName, Truth, WallTime};
 use kernel::report::protection::Unprotected;
@@ -154,7 +154,7 @@ impl<'a> Fleet<'a> {
         let finished = snapshot.records.runs.iter().filter(|run| run.ended.is_some());
         let finished_ids: HashSet<&RunId> = finished.clone().map(|run| &run.id).collect();
         let active = status.active_runs().iter().filter(|run| !finished_ids.contains(&run.id));
-        for run in active.chain(finished).filter(|run| run.drill_on.is_none()) {
+        for run in active.chain(finished).filter(|run| run.drill_on.is_none() && !is_clean_up(run)) {
             if let Some(index) = fleet.by_scenario.get(&run.scenario) {
                 fleet.services[*index].run.get_or_insert(run);
             }

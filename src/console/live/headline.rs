@@ -23,7 +23,12 @@ pub(super) fn headline(cx: &Inputs<'_>) -> (Tone, String) {
             (None, 1) => format!("{subject} is {since}."),
             (None, _) => format!("{subject} are {since}."),
         };
-        return (Tone::Bad, text);
+        let running = match down.iter().filter(|service| service.state == State::Moving).count() {
+            0 => String::new(),
+            _ if down.len() == 1 => " The failover is running.".to_owned(),
+            count => format!(" Failing over: {count}."),
+        };
+        return (Tone::Bad, text + &running);
     }
     if let Some(declared) = cx.status.declared.iter().find(|declared| cx.shows(Some(&declared.incident), None)) {
         return (

@@ -11,6 +11,7 @@ use super::fleet::{Service, State};
 use super::inputs::Inputs;
 use kernel::model::time_format::format_span;
 use kernel::model::{Health, RegionName, Role};
+use kernel::report::part_names::probe_title;
 use kernel::report::view::{ProbeView, StandbyState};
 
 /// The tiles in a row, and the size of a tile's slot in the units of the drawing.
@@ -22,6 +23,8 @@ const MAX_WALL_ROWS: usize = 5;
 /// Maximum number of cells in a region.
 const MAX_CELLS: usize = 1000;
 const MAX_PROBES: usize = 4;
+/// The page of one service shows each of its parts, up to this many.
+const MAX_PARTS: usize = 12;
 
 /// The services that run in a region, and its probes.
 type Column<'a> = (Vec<&'a Service<'a>>, Vec<&'a ProbeView>);
@@ -112,7 +115,7 @@ pub(super) fn map(cx: &Inputs<'_>) -> Map {
         _ => "tiny",
     };
     let regions = columns.into_iter().map(|(name, (mut running, probes))| {
-        let mut region = region(name, running.len(), probes, shows_lag);
+        let mut region = region(cx, name, running.len(), probes, shows_lag);
         match &rows {
             Some(rows) => draw_waves(cx, &mut region, name, rows, is_pair),
             None => {
@@ -268,7 +271,13 @@ fn standby_tile(cx: &Inputs<'_>, service: &Service<'_>, region: Option<&RegionNa
     Some(Tile { tone, label, is_standby: true, ..tile(cx, service) })
 }
 
-fn region(name: Option<&RegionName>, count: usize, mut probes: Vec<&ProbeView>, shows_lag: bool) -> Region {
+fn region(
+    cx: &Inputs<'_>,
+    name: Option<&RegionName>,
+    count: usize,
+    mut probes: Vec<&ProbeView>,
+    shows_lag: bool,
+) -> Region {
     let with = |health: Health| probes.iter().filter(|probe| probe.health_for_its_role() == health).count();
     let (tone, health) = match (with(Health::Down), with(Health::Unknown), probes.len()) {
         (_, _, 0) => (Tone::Plain, "no probes".to_owned()),
@@ -278,7 +287,7 @@ fn region(name: Option<&RegionName>, count: usize, mut probes: Vec<&ProbeView>, 
         (down, _, all) => (Tone::Bad, format!("{down} of {all} probes down")),
     };
     // Of many probes, a few that are not up stand for the others.
-    if probes.len() > MAX_PROBES {
+    if probes.len() > if cx.services.len() == 1 { MAX_PARTS } else { MAX_PROBES } {
         probes.retain(|probe| probe.health_for_its_role() != Health::Up || probe.degraded);
         probes.truncate(if probes.len() > MAX_PROBES { 1 } else { MAX_PROBES });
     }
@@ -292,11 +301,24 @@ fn region(name: Option<&RegionName>, count: usize, mut probes: Vec<&ProbeView>, 
         edges: String::new(),
         cells: Vec::new(),
         omitted: 0,
-        probes: probes.into_iter().map(|probe| probe_line(probe, shows_lag)).collect(),
+        probes: probes.into_iter().map(|probe| probe_line(cx, probe, shows_lag)).collect(),
     }
 }
 
-fn probe_line(probe: &ProbeView, shows_lag: bool) -> Line {
+fn probe_line(cx: &Inputs<'_>, probe: &ProbeView, shows_lag: bool) -> Line {
+    let owner = cx.fleet.services.iter().find_map(|service| Some((service, probe_title(probe, service.name)?)));
+    let name = match &owner {
+        Some((_, part)) if cx.services.len() == 1 => part.clone(),
+        Some((service, part)) => format!("{}: {part}", service.name),
+        None => probe.name.to_string(),
+    };
+    let is_former_primary = owner.is_some_and(|(service, _)| service.region != probe.region.as_ref())
+        && probe.health == Health::Up
+        && probe.facts.as_ref().is_some_and(|facts| facts.role == Some(Role::Primary));
+    if is_former_primary {
+        let state = if probe.is_read_only_primary() { "fenced" } else { "not a standby yet" };
+        return Line::new(Tone::Warn, format!("{name}, the former primary, is {state}"));
+    }
     let (tone, health) = match probe.health {
         Health::Up if probe.degraded => (Tone::Warn, "degraded"),
         Health::Up if probe.is_read_only_primary() => (Tone::Warn, "read-only"),
@@ -313,8 +335,5 @@ fn probe_line(probe: &ProbeView, shows_lag: bool) -> Line {
         _ => None,
     };
     let reason = if probe.why.is_empty() { String::new() } else { format!(" ({})", probe.why) };
-    Line::new(
-        tone,
-        format!("{} is {health}{}{}{reason}", probe.name, role.unwrap_or_default(), lag.unwrap_or_default()),
-    )
+    Line::new(tone, format!("{name} is {health}{}{}{reason}", role.unwrap_or_default(), lag.unwrap_or_default()))
 }

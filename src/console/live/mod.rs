@@ -16,6 +16,7 @@ mod map;
 mod moves;
 mod operators;
 mod primary;
+mod result;
 mod runs;
 mod target;
 #[cfg(test)]
@@ -126,6 +127,7 @@ pub(super) fn build(
     live.timeline = timeline::entries(cx);
     live.cards = Vec::from([
         Card { kind: "choice", title: "Waits for another approver", lines: operators::orders(cx) },
+        Card { kind: "result", title: "Result of the failover", lines: result::lines(cx) },
         Card { kind: "people", title: "Who has it", lines: operators::people(cx) },
         Card { kind: "guards", title: "Why it does not act", lines: operators::blocked(cx) },
         Card { kind: "choice", title: "Choose the primary", lines: primary::lines(cx) },

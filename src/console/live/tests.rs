@@ -370,3 +370,18 @@ fn service_in_conflict_has_a_button_for_each_of_its_choices_in_their_order() {
     assert_eq!(buttons(Role::Approver), [expected(0), expected(1)]);
     assert!(buttons(Role::Operator).is_empty());
 }
+
+#[test]
+fn result_of_a_failover_is_shown_in_place_of_its_clean_up() {
+    let mut status = declared(StandbyState::Down);
+    let (scenario, plan) = ("shop-east-to-west".into(), "shop-failover-east-to-west".into());
+    let ended = RunView { ended: Some(ago(20)), recovered: Some(ago(20)), outage_start: ago(62), ..sample::run() };
+    let failover = RunView { scenario, plan, result: Some(kernel::model::RunResult::Done), ..ended };
+    let (scenario, plan) = ("shop-west-to-east".into(), "shop-fence-east".into());
+    status.run = Some(RunView { id: "RUN-2".into(), scenario, plan, steps: Vec::new(), ..sample::run() });
+    status.runs = status.run.iter().cloned().collect();
+    (status.placements[0].moved_by, status.placements[0].since) = (Some(failover.id.clone()), Some(ago(20)));
+    let live = view_with("/", status, Records { runs: vec![failover], ..Records::default() }, Role::Approver, None);
+    assert_in_order(&text(&live), &["Result of the failover", "It was down for 42 s.", "Waiting for us-west-2"]);
+    assert!(!text(&live).contains("0 of") && !labels(&live).contains(&"Abort"), "{}", text(&live));
+}

@@ -7,6 +7,8 @@ pub mod event_summary;
 pub mod incident;
 pub mod incident_context;
 pub mod matrix;
+#[doc(hidden)]
+pub mod part_names;
 pub mod protection;
 pub mod readiness;
 pub mod request_text;

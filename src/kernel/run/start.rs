@@ -34,6 +34,7 @@ use crate::run::steps::end::stop_of;
 use crate::wording::RunFact;
 use crate::wording::drills::DrillInterruption;
 use crate::wording::endings::AbortReason;
+use crate::wording::names::{Generated, plan_phrase};
 
 /// A run to be started, with its parameters filled in.
 pub(crate) struct NewRun<'a> {
@@ -128,7 +129,7 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, 
         enlist_services(cx, now, &direction.moving_along(cx.settings, cx.inputs()), &run);
     }
     if is_drill {
-        let subject = RunFact::Started { purpose: &purpose, is_lossless: false }.of(&run);
+        let subject = RunFact::Started { procedure: None, purpose: &purpose, is_lossless: false }.of(&run);
         cx.notify_run(now, NoticeKind::Drill, Importance::Info, &run, subject);
         return Some(run);
     }
@@ -136,7 +137,14 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, 
         return Some(run);
     }
     let started = cx.journal.run(&run);
-    let subject = RunFact::Started { purpose: &purpose, is_lossless: started.is_outage_switchover() }.of(&run);
+    let (scenario, plan) = (&started.scenario, &started.plan.name);
+    let procedure = Generated::of_run(scenario, plan).map(|_| plan_phrase(scenario, plan));
+    let subject = RunFact::Started {
+        procedure: procedure.as_deref(),
+        purpose: &purpose,
+        is_lossless: started.is_outage_switchover(),
+    }
+    .of(&run);
     let is_routine = started.is_planned_switchover()
         || purpose.is_automatic_failback()
         || started.is_own_reinstatement()

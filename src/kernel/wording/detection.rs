@@ -92,13 +92,22 @@ impl fmt::Display for MissingQuorum<'_> {
 pub(crate) struct NoVerdict<'a> {
     pub(crate) reason: Inconclusive,
     pub(crate) silent: &'a [&'a str],
+    /// The witnesses that answer, and have never voted on this probe.
+    pub(crate) without_probe: &'a [&'a str],
     pub(crate) cause: Option<&'a Cause>,
 }
 
 impl fmt::Display for NoVerdict<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { reason, silent, cause } = *self;
-        write!(f, "{reason}")?;
+        let Self { reason, silent, without_probe, cause } = *self;
+        match without_probe {
+            [] => write!(f, "{reason}")?,
+            names => write!(
+                f,
+                "{} answers without a vote on this target: is its configuration another?",
+                join(names, " and ")
+            )?,
+        }
         if !silent.is_empty() {
             write!(f, "; no response from {}", join(silent, ", "))?;
         }

@@ -12,22 +12,70 @@ use crate::model::{AbortCause, HumanDuration, Purpose, RegionName, RunId, Servic
 
 #[derive(Debug)]
 pub(crate) enum RunFact<'a> {
-    Started { purpose: &'a Purpose, is_lossless: bool },
+    /// `procedure` is what a declared service does, such as "the failover from east to west".
+    Started {
+        procedure: Option<&'a str>,
+        purpose: &'a Purpose,
+        is_lossless: bool,
+    },
     PrecheckPassed,
     ContinuesAfterRestart,
-    StoppedAfterRestart { step: &'a StepName, stop: &'a Stop<'a> },
-    Asks { prompt: Prompt, step: &'a StepName, message: &'a str, due: Option<Due> },
-    Stopped { step: &'a StepName, stop: &'a Stop<'a> },
-    Continues { step: &'a StepName, reason: Resumption },
-    Late { lateness: Lateness, step: Option<SlowStep<'a>>, advice: &'a Advice },
-    ReprotectStalls { step: SlowStep<'a>, advice: &'a Advice },
-    Suspended { reason: DrillInterruption<'a> },
-    Recovered { time: RunTime, remaining_steps: usize },
-    Done { time: RunTime, moved: Option<(&'a ServiceName, &'a RegionName)>, lost: Option<&'a RegionName> },
-    DoneButDown { time: RunTime, moved: Option<(&'a ServiceName, &'a RegionName)> },
-    Aborted { cause: Option<&'a AbortCause>, remaining: &'a [&'a str], advice: &'a Advice },
-    ScheduledEnded { cause: Option<&'a AbortCause> },
-    TaskOpen { step: &'a StepName, message: &'a str, due: Due },
+    StoppedAfterRestart {
+        step: &'a StepName,
+        stop: &'a Stop<'a>,
+    },
+    Asks {
+        prompt: Prompt,
+        step: &'a StepName,
+        message: &'a str,
+        due: Option<Due>,
+    },
+    Stopped {
+        step: &'a StepName,
+        stop: &'a Stop<'a>,
+    },
+    Continues {
+        step: &'a StepName,
+        reason: Resumption,
+    },
+    Late {
+        lateness: Lateness,
+        step: Option<SlowStep<'a>>,
+        advice: &'a Advice,
+    },
+    ReprotectStalls {
+        step: SlowStep<'a>,
+        advice: &'a Advice,
+    },
+    Suspended {
+        reason: DrillInterruption<'a>,
+    },
+    Recovered {
+        time: RunTime,
+        remaining_steps: usize,
+    },
+    Done {
+        time: RunTime,
+        moved: Option<(&'a ServiceName, &'a RegionName)>,
+        lost: Option<&'a RegionName>,
+    },
+    DoneButDown {
+        time: RunTime,
+        moved: Option<(&'a ServiceName, &'a RegionName)>,
+    },
+    Aborted {
+        cause: Option<&'a AbortCause>,
+        remaining: &'a [&'a str],
+        advice: &'a Advice,
+    },
+    ScheduledEnded {
+        cause: Option<&'a AbortCause>,
+    },
+    TaskOpen {
+        step: &'a StepName,
+        message: &'a str,
+        due: Due,
+    },
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -108,9 +156,12 @@ impl RunFact<'_> {
             moved.map(|(service, region)| format!("; {service} runs in {region} now")).unwrap_or_default()
         };
         Headline::of_run(match *self {
-            Self::Started { purpose, is_lossless } => {
+            Self::Started { procedure, purpose, is_lossless } => {
                 let note = if is_lossless { "; the database works, so it is switched over without loss" } else { "" };
-                format!("run {run} started, {purpose}{note}")
+                match procedure {
+                    Some(procedure) => format!("{procedure} has started ({purpose}){note}; run {run}"),
+                    None => format!("run {run} started, {purpose}{note}"),
+                }
             }
             Self::ContinuesAfterRestart => format!("run {run} continues after a restart"),
             Self::StoppedAfterRestart { step, stop } => {

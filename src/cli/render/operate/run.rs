@@ -5,13 +5,12 @@ use std::fmt::Write as _;
 use crate::cli::render::style::{Style, Tone, render_table, sanitize};
 use crate::cli::render::time::{format_span, format_whole_seconds, relative, table_time, timestamp};
 use kernel::model::{DrillVerdict, RunResult, WallTime};
+use kernel::report::part_names::{awaited_region, step_title};
 use kernel::report::view::{RunView, StepStateView, StepView};
-use kernel::wording::names::{Generated, Procedure, heading, run_title, run_titles};
+use kernel::wording::names::{Generated, heading, run_title, run_titles};
 
 /// Maximum number of runs summarized in one line each.
 const MAX_SUMMARY_LINES: usize = 20;
-/// The width of a short result that does not go to a terminal.
-const SHORT_WIDTH: u16 = 80;
 /// With room for fewer rows than this, the steps of none of several runs are shown.
 const MIN_ROWS_FOR_STEPS: usize = 4;
 
@@ -66,32 +65,44 @@ pub fn render_run(run: &RunView, now: WallTime, style: &Style) -> String {
 /// Renders the end of a run that a command has started. A declared service's move that is done gets a line for each
 /// step that has run.
 pub(crate) fn render_result(run: &RunView, now: WallTime, style: &Style) -> String {
-    let mut shown = with_deferred_steps(run);
-    let has_failure = shown.steps.iter().any(|step| step.state == StepStateView::Failed);
+    let has_failure = with_deferred_steps(run).steps.iter().any(|step| step.state == StepStateView::Failed);
     let is_move = run.drill_on.is_none() && Generated::of_run(&run.scenario, &run.plan).is_some();
     if run.result != Some(RunResult::Done) || has_failure || !is_move {
         return render_run(run, now, style);
     }
     let took = format!("took {}", format_span(run.ended.unwrap_or(now).since(run.started)));
     let rto = rto_result(run, now).map(|(_, result)| format!("; RTO {result}")).unwrap_or_default();
-    shown.steps.retain(|step| step.state != StepStateView::Skipped || step.took.is_some());
-    let steps = step_lines(&shown, now, style, style.width.unwrap_or(SHORT_WIDTH).into());
+    let steps = step_results(run, now, style);
     let (id, title, done) = (&run.id, run_title(&run.scenario, &run.plan), style.paint(Tone::Good, "DONE"));
     format!("{id}  {title}  {done}\n{steps}It {took}{rto}.\nThe details: `failoverd runs {id}`\n")
 }
 
-/// A generated failover tries to fence and to stop what it leaves, and does that again when the region returns.
+/// Renders each step with its evidence in full, and those that could not reach the lost region as one line.
+fn step_results(run: &RunView, now: WallTime, style: &Style) -> String {
+    let has_run = run.steps.iter().filter(|step| step.state != StepStateView::Skipped || step.took.is_some());
+    let (deferred, steps): (Vec<_>, Vec<_>) = has_run.partition(|step| awaited_region(run, step).is_some());
+    let mut text = String::new();
+    for step in steps {
+        let ((mark, tone), title) = (mark(step.state), step_title(run, step));
+        let (title, took) = (style.paint(Tone::Head, &sanitize(&title)), format_elapsed(step, now));
+        let evidence = if step.detail.is_empty() { String::new() } else { format!(": {}", sanitize(&step.detail)) };
+        let _ = writeln!(text, "  {} {title} ({took}){}", style.paint(tone, mark), style.paint(Tone::Dim, &evidence));
+    }
+    if let Some(region) = deferred.first().and_then(|step| awaited_region(run, step)) {
+        let titles: Vec<String> = deferred.iter().map(|step| step_title(run, step)).collect();
+        let line = format!("  {} waiting for {region}: {}", mark(StepStateView::Skipped).0, titles.join(", "));
+        let _ = writeln!(text, "{}", sanitize(&line));
+    }
+    text
+}
+
+/// Shows the steps that wait for the lost region as left out, and not as failed.
 fn with_deferred_steps(run: &RunView) -> RunView {
     let mut shown = run.clone();
-    if let Some(Generated { procedure: Procedure::Failover { from, .. }, .. }) =
-        Generated::of_run(&run.scenario, &run.plan)
-        && run.aborting_by.is_none()
-    {
-        for step in shown.steps.iter_mut().filter(|step| step.state == StepStateView::Failed) {
-            if matches!(step.name.as_str().split_once('-'), Some(("fence" | "stop", _))) {
-                step.state = StepStateView::Skipped;
-                step.detail = format!("left until {from} returns: {}", step.detail);
-            }
+    for step in &mut shown.steps {
+        if let Some(region) = awaited_region(run, step) {
+            step.state = StepStateView::Skipped;
+            step.detail = format!("left until {region} returns: {}", step.detail);
         }
     }
     shown
@@ -289,9 +300,9 @@ fn step_table(run: &RunView, now: WallTime, style: &Style) -> String {
 /// Renders one line per step, truncated to the terminal's width, because a frame that wraps is unreadable while it
 /// updates. Errors follow in full.
 fn step_lines(run: &RunView, now: WallTime, style: &Style, width: usize) -> String {
-    let widest = |measure: fn(&StepView) -> usize| run.steps.iter().map(measure).max().unwrap_or(0);
-    let name = widest(|step| step.name.as_str().chars().count());
-    let state = widest(|step| state_with_attempts(step).chars().count());
+    let widest = |text: &dyn Fn(&StepView) -> String| run.steps.iter().map(|step| text(step).chars().count()).max();
+    let title = |step: &StepView| sanitize(&step_title(run, step)).to_string();
+    let (name, state) = (widest(&title).unwrap_or(0), widest(&state_with_attempts).unwrap_or(0));
     let mut text = String::new();
     for step in &run.steps {
         let (mark, tone) = mark(step.state);
@@ -301,7 +312,7 @@ fn step_lines(run: &RunView, now: WallTime, style: &Style, width: usize) -> Stri
         let line = format!(
             "  {} {}  {}",
             style.paint(tone, mark),
-            style.paint(Tone::Head, &format!("{:<name$}", step.name)),
+            style.paint(Tone::Head, &format!("{:<name$}", title(step))),
             style.paint(tone, &format!("{:<state$}", state_with_attempts(step))),
         );
         let time = format!("{time:<16}");

@@ -11,6 +11,7 @@ use crate::cli::render::operate::impact::format_subject;
 use crate::cli::render::style::{Style, Tone, render_table, sanitize};
 use crate::cli::render::time::{format_span, format_whole_seconds, relative, timestamp};
 use kernel::model::{Decision, Facts, Health, HoldReason, Readiness, Role, Truth, WallTime, time_format};
+use kernel::report::protection::Protection;
 use kernel::report::request_text::list_names;
 use kernel::report::view::{ProbeView, ScenarioView, ServiceClaims, StatusView};
 use kernel::wording::holds::describe_hold;
@@ -117,8 +118,20 @@ fn render_protection(view: &StatusView, claims: &[ServiceClaims], style: &Style,
     let down = list_names(outages.filter_map(|scenario| Some(scenario.declared_service()?.as_str())));
     let (tone, first) = match (down.is_empty(), unprotected.is_empty()) {
         (true, _) => (tone, first),
-        (false, true) => (Tone::Bad, format!("DOWN: {down}; a failover is possible")),
-        (false, false) => (Tone::Bad, format!("DOWN: {down}; {first}")),
+        (false, true) => (Tone::Bad, format!("DOWN: {down}. A failover is possible.")),
+        (false, false) => match view.protection.as_slice() {
+            [Protection { unprotected: Some(cause), .. }] => {
+                (Tone::Bad, format!("DOWN: {down}. Now: {}.", cause.detail))
+            }
+            _ => (
+                Tone::Bad,
+                format!(
+                    "DOWN: {down}. Not ready for a failover: {} of {} services",
+                    unprotected.len(),
+                    view.protection.len()
+                ),
+            ),
+        },
     };
     let mut text = format!("{}\n", style.paint(tone, &sanitize(&first)));
     let shown = max_incidents(max_rows);

@@ -6,6 +6,7 @@ use crate::console::live::elements::{Button, Line, Tone, fingerprint, format_nam
 use crate::console::live::inputs::Inputs;
 use kernel::OperatorCommand;
 use kernel::model::{RunId, StepRef};
+use kernel::report::part_names::step_title;
 use kernel::report::view::{RunView, StepStateView, StepView, StopKind};
 
 pub(super) fn run_buttons(cx: &Inputs<'_>, run: &RunView) -> Vec<Button> {
@@ -63,7 +64,7 @@ fn only_stopped_line(cx: &Inputs<'_>) -> Option<Line> {
     let (run, step) = only_stopped_step(cx)?;
     let name = cx.fleet.of_scenario(&run.scenario).map_or(run.scenario.as_str(), |service| service.name);
     let reason = step.detail.trim_end_matches('.');
-    let text = format!("{name} is stopped at {}: {reason}.{}", step.name, cx.describe_dependents(name));
+    let text = format!("{name} is stopped at {}: {reason}.{}", step_title(run, step), cx.describe_dependents(name));
     Some(Line::new(Tone::Bad, text).with_buttons(step_buttons(cx, run, step)))
 }
 

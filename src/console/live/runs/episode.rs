@@ -1,5 +1,6 @@
 //! What is going on now. The chart counts only the runs that belong to it, since an earlier one is no progress.
 
+use super::schedule::is_clean_up;
 use crate::console::live::fleet::Service;
 use crate::console::live::inputs::Inputs;
 use kernel::model::{RegionName, RunResult, WallTime};
@@ -39,7 +40,7 @@ impl<'a> Episode<'a> {
         if let Some(to) = cx.services.iter().find_map(|service| service.switching_to()) {
             return Self::Switchover { to };
         }
-        let active = cx.status.active_runs().iter().filter(|run| cx.shows_run(run));
+        let active = cx.status.active_runs().iter().filter(|run| cx.shows_run(run) && !is_clean_up(run));
         // The last steps of a failover may follow its recovery.
         let starts = active.map(|run| if run.planned { run.started } else { run.outage_start });
         starts.min().map_or(Self::Quiet, |since| Self::OtherRuns { since })

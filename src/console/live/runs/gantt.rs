@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::controls::{only_stopped_step, run_buttons, step_buttons};
 use super::episode::{Episode, Planned};
-use super::schedule::{Period, ScheduledStep, expected_end, is_due, is_stopped, needs_operator, schedule};
+use super::schedule::{Period, ScheduledStep, expected_end, is_clean_up, is_due, is_stopped, needs_operator, schedule};
 use crate::console::live::elements::{Button, Tone, round_percent};
 use crate::console::live::figures::all_back;
 use crate::console::live::fleet::{Service, State};
@@ -17,6 +17,7 @@ use crate::console::snapshot::SHOW_FINISHED_FOR;
 use crate::report::sentences::without_credentials;
 use kernel::model::time_format::{format_clock_seconds, format_span, format_whole_seconds};
 use kernel::model::{RunId, RunResult, WallTime};
+use kernel::report::part_names::{awaited_region, step_title};
 use kernel::report::view::{RunView, StepStateView};
 use kernel::wording::names::plan_phrase;
 
@@ -80,6 +81,7 @@ struct Row {
 #[derive(Serialize)]
 struct Step {
     name: String,
+    title: String,
     tone: Tone,
     state: &'static str,
     time: String,
@@ -189,6 +191,7 @@ fn entries<'a>(cx: &Inputs<'a>) -> Vec<Entry<'a>> {
     let records = &cx.snapshot.records;
     let finished: HashSet<&RunId> = records.runs.iter().filter(|run| run.ended.is_some()).map(|run| &run.id).collect();
     let active = cx.status.active_runs().iter().filter(|run| !finished.contains(&run.id) && cx.shows_run(run));
+    let active = active.filter(|run| !is_clean_up(run));
     let episode = Episode::of(cx);
     let mut entries: Vec<Entry<'a>> = active.map(|run| run_entry(cx, run)).collect();
     if matches!(episode, Episode::Switchover { .. }) {
@@ -418,12 +421,12 @@ fn run_state(cx: &Inputs<'_>, run: &RunView) -> (Tone, String) {
         (Some(_), Some(verdict), _) => (Tone::Plain, verdict.to_string()),
         (Some(RunResult::Done), ..) => (Tone::Good, "done".into()),
         (Some(RunResult::Aborted), ..) => (Tone::Warn, "aborted".into()),
-        (_, _, Some(step)) => (Tone::Bad, format!("stopped at {}", step.name)),
+        (_, _, Some(step)) => (Tone::Bad, format!("stopped at {}", step_title(run, step))),
         _ if run.aborting_by.is_some() => (Tone::Warn, "aborting".into()),
         _ if run.paused_by.is_some() || cx.status.paused_by.is_some() => (Tone::Warn, "paused".into()),
         _ => (
             Tone::Busy,
-            run.steps.iter().find(|step| is_due(run, step)).map_or("running".into(), |step| step.name.to_string()),
+            run.steps.iter().find(|step| is_due(run, step)).map_or("running".into(), |step| step_title(run, step)),
         ),
     }
 }
@@ -442,8 +445,10 @@ fn objective(cx: &Inputs<'_>, run: &RunView, entry: &Entry<'_>) -> String {
 fn step_row(cx: &Inputs<'_>, axis: &Axis, run: &RunView, scheduled: &ScheduledStep<'_>) -> Step {
     let ScheduledStep { step, predicted, expected: (start, end), has_begun } = *scheduled;
     let is_waiting = needs_operator(run, step);
+    let is_deferred = awaited_region(run, step).is_some();
     let (tone, state) = match step.state {
         _ if is_waiting => (Tone::Bad, "stopped, needs you"),
+        _ if is_deferred => (Tone::Plain, "when it returns"),
         StepStateView::Pending if is_due(run, step) => (Tone::Busy, "due"),
         StepStateView::Pending => (Tone::Plain, "not begun"),
         StepStateView::Observing => (Tone::Busy, "checking"),
@@ -463,6 +468,7 @@ fn step_row(cx: &Inputs<'_>, axis: &Axis, run: &RunView, scheduled: &ScheduledSt
     let details = [format!("{} {}", step.kind, step.target), step.detail.clone()];
     Step {
         name: step.name.to_string(),
+        title: step_title(run, step),
         tone,
         state,
         time: match (has_begun, is_over) {
@@ -478,7 +484,9 @@ fn step_row(cx: &Inputs<'_>, axis: &Axis, run: &RunView, scheduled: &ScheduledSt
         },
         details: details
             .into_iter()
-            .filter(|text| (tone <= Tone::Busy || step.state == StepStateView::Failed) && !text.is_empty())
+            .filter(|text| {
+                (tone <= Tone::Busy || step.state == StepStateView::Failed) && !is_deferred && !text.is_empty()
+            })
             .collect(),
         output: step.output.join("\n"),
         is_point_of_no_return: run.point_of_no_return.as_ref() == Some(&step.name),

@@ -165,7 +165,16 @@ impl Monitor {
             Inconclusive::NotYet | Inconclusive::Split | Inconclusive::Isolated | Inconclusive::Tilt => Vec::new(),
         };
         let names: Vec<&str> = silent.iter().map(|witness| witness.name.as_str()).collect();
-        let verdict = NoVerdict { reason, silent: &names, cause: None };
+        // A witness that has started with this probe votes on it before its votes could expire.
+        let max_age = self.detectors[index].settings.max_age.get();
+        let lacks_probe = |witness: &&WitnessSettings| {
+            let has_voted = self.peers[index].iter().any(|vote| vote.vantage == witness.name);
+            !has_voted && !self.is_silent(witness, max_age, now)
+        };
+        let is_due = reason == Inconclusive::TooFewVotes && now > self.started.mono + max_age;
+        let witnesses = self.settings.witnesses.iter().filter(|witness| is_due && lacks_probe(witness));
+        let without_probe: Vec<&str> = witnesses.map(|witness| witness.name.as_str()).collect();
+        let verdict = NoVerdict { reason, silent: &names, without_probe: &without_probe, cause: None };
         // Include the local cause, which the operator may be able to fix.
         let detector = &self.detectors[index];
         let Some((latest, cause)) = detector.latest.as_ref().and_then(|latest| Some((latest, latest.cause.as_ref()?)))

@@ -10,7 +10,14 @@ use crate::settings::*;
 /// A hanging apply times out and is observed even if no other event arrives.
 #[test]
 fn timer_times_out_hanging_apply() {
-    let mut harness = Harness::settled(settings_with(long_timeouts));
+    let mut harness = Harness::settled(settings_with(|settings| {
+        long_timeouts(settings);
+        // No probe reports meanwhile, so the predicted loss grows with the clock.
+        settings
+            .scenarios
+            .iter_mut()
+            .for_each(|scenario| scenario.rpo = Some(failoverd_kernel::model::HumanDuration::secs(600)));
+    }));
     harness.script_replies("fence", Phase::Apply, [Reply::Hang]);
     harness.command(failover(REGIONAL)).unwrap();
     assert_eq!(harness.phases("fence"), "observe apply");

@@ -23,7 +23,12 @@ fn every_reason_for_an_unknown() {
         MissingQuorum::WitnessesSilent,
         MissingQuorum::DomainFailed { domain: &"east".into(), witnesses: &["east-1"] },
     ];
-    let verdict = NoVerdict { reason: Inconclusive::TooFewVotes, silent: &["east-1", "north-1"], cause: None };
+    let verdict = NoVerdict {
+        reason: Inconclusive::TooFewVotes,
+        silent: &["east-1", "north-1"],
+        without_probe: &[],
+        cause: None,
+    };
     let probe = &ProbeName::from("shop-api");
     let sources = [UnusableSource::NotChecked(probe), UnusableSource::Unknown(probe), UnusableSource::Stale(probe)];
     let sections = [

@@ -162,7 +162,7 @@ fn about_runs(about: About<'_>, cause: &AbortCause) -> String {
     let (service, east, run) = ("shop".into(), "east".into(), "RUN-20261230-001".into());
     let (stop, no_advice) = (&stops::refused(&run, step), &Advice::default());
     let facts = [
-        Started { purpose: &Purpose::RestoreTraffic, is_lossless: false },
+        Started { procedure: None, purpose: &Purpose::RestoreTraffic, is_lossless: false },
         PrecheckPassed,
         ContinuesAfterRestart,
         StoppedAfterRestart { step, stop },

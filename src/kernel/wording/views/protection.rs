@@ -39,7 +39,7 @@ impl fmt::Display for ProtectionGap<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             Self::NoPlan => f.write_str("none of its scenarios has a plan"),
-            Self::AlertOnly => f.write_str("it would be protected, but the mode is alert-only"),
+            Self::AlertOnly => f.write_str("the mode is alert-only, so nothing is failed over"),
             Self::ReplicationFails { state, error } => write!(f, "{state}. The cause: {error}"),
             Self::AwaitsApproval => f.write_str("its failover waits for an approval"),
             Self::RunActive { run } => write!(f, "run {run} is in progress"),

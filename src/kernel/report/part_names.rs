@@ -1,0 +1,134 @@
+//! What people read for the steps and the probes of a declared service: "stop shop/worker in east".
+//!
+//! Their IDs are a verb and the label of a part. Commands take the IDs, and a name that a user wrote stays as it is.
+
+use crate::report::view::{ProbeView, RunView, StepStateView, StepView};
+use crate::wording::names::{Generated, Procedure};
+
+/// The kinds of parts, as their labels begin.
+const KINDS: [(&str, &str); 20] = [
+    ("postgres", "PostgreSQL"),
+    ("patroni", "Patroni"),
+    ("cloudnativepg", "CloudNativePG"),
+    ("mysql", "MySQL"),
+    ("redis", "Redis"),
+    ("sentinel", "Redis"),
+    ("rds", "RDS"),
+    ("aurora", "Aurora"),
+    ("elasticache", "ElastiCache"),
+    ("kubernetes", "Kubernetes"),
+    ("autoscaling", "Auto Scaling"),
+    ("ecs", "ECS"),
+    ("process", "the process"),
+    ("route53", "Route 53"),
+    ("health_switch", "the health switch"),
+    ("arc", "ARC"),
+    ("cloudflare", "Cloudflare"),
+    ("dns", "DNS"),
+    ("globalaccelerator", "Global Accelerator"),
+    ("health", "the health check"),
+];
+
+/// What precedes the name of a workload in the target of its step.
+const WORKLOADS: [&str; 4] = ["Deployment ", "StatefulSet ", "ECS service ", "Auto Scaling group "];
+
+/// The region in which a step acts.
+#[derive(Clone, Copy)]
+enum Side {
+    /// That which the service leaves, or which becomes a standby.
+    Old,
+    New,
+}
+
+/// The verbs of steps, each with its words around the part.
+const VERBS: [(&str, &str, &str, Side); 15] = [
+    ("fence", "fence", "in", Side::Old),
+    ("demote", "demote", "in", Side::Old),
+    ("stop", "stop", "in", Side::Old),
+    ("shrink", "shrink", "in", Side::Old),
+    ("disconnect", "disconnect", "in", Side::Old),
+    ("no-writers", "check for writers of", "in", Side::Old),
+    ("last-write", "read the last write of", "in", Side::Old),
+    ("last-commit", "read the last commit of", "in", Side::Old),
+    ("rejoin", "rejoin", "in", Side::Old),
+    ("catch-up", "catch up", "in", Side::New),
+    ("promote", "promote", "in", Side::New),
+    ("start", "start", "in", Side::New),
+    ("grow", "grow", "in", Side::New),
+    ("check-route", "test", "for", Side::New),
+    ("route", "point", "at", Side::New),
+];
+
+/// Returns `Redis` for the label `redis`, and `Redis 2` for `redis-2`.
+fn part_title(label: &str) -> Option<String> {
+    if let Some(database) = label.strip_suffix(crate::plan::parts::RECORD_SUFFIX) {
+        return Some(format!("the name of {}", part_title(database)?));
+    }
+    let (kind, number) = label.split_once('-').map_or((label, None), |(kind, number)| (kind, Some(number)));
+    let (_, title) = KINDS.iter().find(|(name, _)| *name == kind)?;
+    match number {
+        Some(number) => number.parse::<u8>().ok().map(|number| format!("{title} {number}")),
+        None => Some((*title).to_owned()),
+    }
+}
+
+/// Returns what a step does, and where.
+pub fn step_title(run: &RunView, step: &StepView) -> String {
+    let generated = Generated::of_run(&run.scenario, &run.plan);
+    let title = generated.and_then(|generated| describe(generated.procedure, step.name.as_str(), &step.target));
+    title.unwrap_or_else(|| step.name.to_string())
+}
+
+fn describe(procedure: Procedure<'_>, step: &str, target: &str) -> Option<String> {
+    let (old, new) = match procedure {
+        Procedure::Failover { from, to } | Procedure::Switchover { from, to } => (from, Some(to)),
+        Procedure::Fence { region, .. } | Procedure::Reprotect { region, .. } => (region, None),
+        Procedure::Drain { .. } | Procedure::Restore { .. } => return None,
+    };
+    if step == "healthy" {
+        return Some(format!("check the health in {}", new?));
+    }
+    VERBS.iter().find_map(|(verb, before, after, side)| {
+        let part = part_title(step.strip_prefix(verb)?.strip_prefix('-')?)?;
+        let workload = WORKLOADS.iter().find_map(|kind| target.strip_prefix(kind)?.split(' ').next());
+        let region = match side {
+            Side::Old => old,
+            Side::New => new?,
+        };
+        Some(format!("{before} {} {after} {region}", workload.unwrap_or(part.as_str())))
+    })
+}
+
+/// Returns the lost region, for a step of a failover that could not fence or stop something there. The clean-up does
+/// that when the region returns.
+pub fn awaited_region<'a>(run: &'a RunView, step: &StepView) -> Option<&'a str> {
+    let is_deferred = step.state == StepStateView::Failed
+        && run.aborting_by.is_none()
+        && matches!(step.name.as_str().split_once('-'), Some(("fence" | "stop", _)));
+    match Generated::of_run(&run.scenario, &run.plan)?.procedure {
+        Procedure::Failover { from, .. } if is_deferred => Some(from),
+        _ => None,
+    }
+}
+
+/// Returns the part that a probe of this service watches, for a place that names the region.
+pub fn probe_title(probe: &ProbeView, service: &str) -> Option<String> {
+    let label = probe.name.as_str().strip_prefix(service)?.strip_suffix(probe.region.as_ref()?.as_str())?;
+    part_title(label.strip_prefix('-')?.strip_suffix('-')?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn generated_steps_say_what_they_do_and_where() {
+        let title = |step, target| describe(Procedure::Failover { from: "east", to: "west" }, step, target);
+        let stop = title("stop-kubernetes-2", "Deployment shop/worker to 0 replicas");
+        assert_eq!(stop.as_deref(), Some("stop shop/worker in east"));
+        assert_eq!(title("promote-redis-2", "").as_deref(), Some("promote Redis 2 in west"));
+        assert_eq!(title("route-postgres-record", "").as_deref(), Some("point the name of PostgreSQL at west"));
+        // A user's own step, and one for a third region.
+        assert_eq!([title("stop-billing", ""), title("rejoin-redis-north", "")], [None, None]);
+    }
+}
