@@ -22,8 +22,9 @@ class Rds:
     def follows(self, sandbox: Sandbox, region: str, source: str) -> bool:
         """A replica counts only if it is encrypted, and runs with the sandbox's parameter group."""
         replica = sandbox.database(region)
-        groups = [(own["DBParameterGroupName"], own["ParameterApplyStatus"]) for own in replica["DBParameterGroups"]]
-        is_alike = replica["StorageEncrypted"] and groups == [(sandbox.name, "in-sync")]
+        [group] = replica["DBParameterGroups"]
+        has_group = group["DBParameterGroupName"].startswith(sandbox.name) and group["ParameterApplyStatus"] == "in-sync"
+        is_alike = replica["StorageEncrypted"] and has_group
         followed = replica.get("ReadReplicaSourceDBInstanceIdentifier")
         return bool(is_alike and followed == sandbox.database(source)["DBInstanceArn"])
 
