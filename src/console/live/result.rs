@@ -30,7 +30,11 @@ pub(super) fn lines(cx: &Inputs<'_>) -> Vec<Line> {
         1 => format!("{subject} runs in {region}. It was down for {down}."),
         _ => format!("{subject} run in {region}. They were down for up to {down}."),
     };
-    [Line::new(Tone::Good, place), loss(&runs)].into_iter().chain(next(&moved)).collect()
+    // The snapshot has only the newest runs.
+    let is_partial = runs.len() < moved.len();
+    let scope = format!("Time and loss are those of {} of them. The report has all.", runs.len());
+    let scope = is_partial.then(|| Line::new(Tone::Warn, scope));
+    [Line::new(Tone::Good, place), loss(&runs)].into_iter().chain(scope).chain(next(&moved)).collect()
 }
 
 /// A loss is only known once the old primary has been compared with the new one.
@@ -43,7 +47,8 @@ fn loss(runs: &[&RunView]) -> Line {
         };
         return Line::new(Tone::Bad, format!("Lost: {} that only the old primary had{more}.", first.writes));
     }
-    if runs.iter().all(|run| !run.measured_loss.is_empty()) {
+    // Each database of a service is compared by itself.
+    if runs.iter().all(|run| run.measured_loss.len() >= run.replication.len().max(1)) {
         return Line::new(
             Tone::Good,
             "Nothing was lost: the old primary has been compared with the new one.".to_owned(),
