@@ -31,16 +31,17 @@ try() {
 cargo package --workspace --exclude failoverd-fleet --no-verify --allow-dirty --quiet
 for package in "$CARGO_TARGET_DIR"/package/*.crate; do tar -C "$here" -xzf "$package"; done
 version="$(cargo pkgid failoverd | sed 's/.*[#@]//')"
-# The registry does not have these versions of the kernel and the providers yet.
+# The registry does not have these versions of our other crates yet.
 cat >>"$here/failoverd-$version/Cargo.toml" <<TOML
 
 [workspace]
 
 [patch.crates-io]
 failoverd-kernel.path = "../failoverd-kernel-$version"
+failoverd-model.path = "../failoverd-model-$version"
 failoverd-providers.path = "../failoverd-providers-$version"
 TOML
-cargo update --quiet --offline --manifest-path "$here/failoverd-$version/Cargo.toml" failoverd-kernel failoverd-providers
+cargo update --quiet --offline --manifest-path "$here/failoverd-$version/Cargo.toml" failoverd-{kernel,model,providers}
 try package --path "$here/failoverd-$version"
 
 git clone --quiet --bare . "$here/failoverd.git"

@@ -4,7 +4,7 @@
 # longer than to run them.
 set -euo pipefail
 crate=${CARGO_CRATE_NAME:-}
-if [[ $crate == failoverd_kernel && " $* " != *" --test "* ]]; then
+if [[ $crate =~ ^failoverd_(kernel|model)$ && " $* " != *" --test "* ]]; then
   set -- "$@" -C opt-level=1
   # Each further unit optimizes its own copy of the inline functions, which pays only if the units are kept.
   [[ " $* " == *" incremental="* ]] || set -- "$@" -C codegen-units=1

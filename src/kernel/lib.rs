@@ -28,8 +28,6 @@ pub mod engine;
 pub mod event;
 #[allow(missing_docs, reason = "a field whose name says what it holds has no comment")]
 pub mod journal;
-#[allow(missing_docs, reason = "a field whose name says what it holds has no comment")]
-pub mod model;
 pub mod notify;
 pub mod plan;
 #[allow(missing_docs, reason = "a field whose name says what it holds has no comment")]
@@ -44,10 +42,15 @@ pub use engine::Engine;
 pub use engine::recording::checkpoint::Checkpoint;
 pub use engine::recording::history::Recorder;
 pub use event::{Answer, Command, EngineEffect, EngineEvent, OperatorCommand, ReceivedVote, Refusal};
+pub use failoverd_model as model;
 pub use model::{Membership, StepDownReason};
+#[doc(hidden)]
+pub use model::{released_view, renamed_methods};
 pub use run::parameters::ActionFacts;
 
 mod compat;
+#[cfg(test)]
+mod fixtures;
 #[doc(hidden)]
 pub use compat::*;
 #[doc(hidden)]

@@ -14,7 +14,10 @@ use std::path::Path;
 
 use modules::{Crate, Segments};
 
-const CRATES: [&str; 3] = ["src", "src/kernel", "src/providers"];
+const CRATES: [&str; 4] = ["src", "src/kernel", "src/model", "src/providers"];
+
+/// The crates that decide, without I/O.
+const KERNEL: [&str; 2] = ["src/kernel", "src/model"];
 
 /// A type whose methods are spread over more files has more than one job.
 const MAX_IMPL_FILES: usize = 8;
@@ -29,7 +32,7 @@ const BANNED_IN_KERNEL: [(&[&str], &str); 4] = [
 
 /// The kernel may depend only on crates that do no I/O.
 const KERNEL_DEPENDENCIES: &str =
-    "base64 cronexpr jiff lz4_flex minijinja petgraph schemars serde serde_json sha2 thiserror";
+    "base64 cronexpr failoverd-model jiff lz4_flex minijinja petgraph schemars serde serde_json sha2 thiserror";
 
 #[track_caller]
 fn assert_none(message: &str, violations: impl IntoIterator<Item = String>) {
@@ -134,7 +137,7 @@ fn files_say_what_they_hold() {
 #[test]
 fn kernel_uses_no_clock_randomness_io_or_async() {
     let mut violations = Vec::new();
-    for module in Crate::load("src/kernel").modules.values() {
+    for module in KERNEL.map(Crate::load).iter().flat_map(|krate| krate.modules.values()) {
         let file = module.file.display();
         violations.extend(module.is_async.then(|| format!("{file}: async; the kernel is synchronous")));
         for path in module.paths.iter().map(|path| format!("::{}::", path.join("::"))) {
@@ -145,8 +148,8 @@ fn kernel_uses_no_clock_randomness_io_or_async() {
     }
     assert_none("the kernel must not use", violations);
 
-    let manifest: toml::Table = read("src/kernel/Cargo.toml").parse().unwrap();
-    let dependencies = manifest["dependencies"].as_table().unwrap().keys().cloned();
+    let manifests = KERNEL.map(|dir| read(format!("{dir}/Cargo.toml")).parse::<toml::Table>().unwrap());
+    let dependencies = manifests.iter().flat_map(|own| own["dependencies"].as_table().unwrap().keys().cloned());
     let unknown = dependencies.filter(|name| !KERNEL_DEPENDENCIES.split(' ').any(|allowed| allowed == name));
     assert_none("add these to KERNEL_DEPENDENCIES if they do no I/O", unknown);
 }

@@ -13,7 +13,7 @@ use crate::{assert_none, read};
 /// The modules and functions that may inspect text, by what they read. None of it says what a run is for or why it
 /// ended.
 const READERS: [(&str, &[&str]); 7] = [
-    ("the bytes of the earlier formats", &["journal::legacy"]),
+    ("the bytes of the earlier formats", &["journal::legacy", "model::legacy"]),
     (
         "what a user wrote in the configuration or in a command",
         &[
@@ -221,7 +221,9 @@ fn every_way_to_inspect_a_text_is_found() {
 
 #[test]
 fn kernel_decides_by_types_and_not_by_text() {
-    let modules = Crate::load("src/kernel").modules.iter();
+    let model = Crate::load("src/model").modules.iter();
+    let model = model.map(|(path, module)| ([&["model".to_owned()], &path[..]].concat(), module));
+    let modules = Crate::load("src/kernel").modules.iter().map(|(path, module)| (path.clone(), module)).chain(model);
     let files: Vec<_> = modules.map(|(path, module)| (path, syn::parse_file(&read(&module.file)).unwrap())).collect();
     let constants = text_constants(files.iter().map(|(_, file)| file));
     let mut places = Vec::new();

@@ -2,7 +2,7 @@
 
 from layout import Layout
 
-# The keys are the values of FAILOVERD_BREAKS_RULE: see `Harm` in src/kernel/model/sabotage.rs.
+# The keys are the values of FAILOVERD_BREAKS_RULE: see `Harm` in src/model/sabotage.rs.
 HISTORIES = {
     "serving-side-ignored": (Layout(), ["move by hand to west"]),
     "router-unproved": (Layout(), ["silent router", "bad-health-page shop east"]),

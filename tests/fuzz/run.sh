@@ -21,7 +21,7 @@ words() {
   case "$1" in
     config | language) grep -ohE '"[a-z][a-z0-9_.-]{1,40}"' config/failoverd.schema.json ;;
     api | witness | journal | events | recording)
-      sed -nE 's/^ +(pub )?([a-z][a-z0-9_]+): .*/\2/p; s/^    ([A-Z][A-Za-z0-9]+)( \{|\(|,).*/\1/p' src/kernel/event/*.rs src/kernel/model/{,*/}*.rs |
+      sed -nE 's/^ +(pub )?([a-z][a-z0-9_]+): .*/\2/p; s/^    ([A-Z][A-Za-z0-9]+)( \{|\(|,).*/\1/p' src/kernel/event/*.rs src/model/{,*/}*.rs |
         sed -E 's/([a-z0-9])([A-Z])/\1_\L\2/g; s/^([A-Z])/\L\1/; s/.*/"\\"&\\""/'
       grep -ohE '^\[(probes|scenarios|plans)\.[a-z.-]+' config/examples/demo.toml | sed -E 's/.*\.(.*)/"\\"\1\\""/'
       ;;

@@ -11,8 +11,8 @@ tool="${XDG_CACHE_HOME:-$HOME/.cache}/failoverd/cargo-mutants-$version"
 [[ -x $tool/bin/cargo-mutants ]] || cargo install cargo-mutants --version "$version" --locked --debug --root "$tool"
 
 for file in "$@"; do
-  if [[ ! -e $file || ! $file =~ ^src/(kernel|store)/ ]]; then
-    echo "mutants: $file is not in src/kernel or src/store" >&2
+  if [[ ! -e $file || ! $file =~ ^src/(kernel|model|store)/ ]]; then
+    echo "mutants: $file is not in src/kernel, src/model or src/store" >&2
     exit 1
   fi
 done
@@ -22,7 +22,7 @@ if (($#)); then
   # Against the empty tree, every line is new.
   git diff "$(git hash-object -t tree /dev/null)" -- "$@"
 else
-  git diff "${BASE:-origin/main}" -- src/kernel src/store
+  git diff "${BASE:-origin/main}" -- src/kernel src/model src/store
 fi >"$output/lines.diff"
 
 export INSTA_UPDATE=no
@@ -39,7 +39,7 @@ mutate() {
 }
 
 # The histories of declared services are tests of the main crate.
-mutate failoverd-kernel --test-package failoverd-kernel,failoverd --cargo-arg={--lib,--test=engine,--test=sim} \
+mutate failoverd-kernel,failoverd-model --test-package failoverd-kernel,failoverd-model,failoverd --cargo-arg={--lib,--test=engine,--test=sim} \
   -- -- --skip={tests::random::,cases::every_command::,cases::formats::,every_example_has_tests}
 mutate failoverd --cargo-arg={--lib,--test=it} \
   -- -- store:: state:: --skip faults::

@@ -1,39 +1,5 @@
 //! Former names of methods.
 
-#[doc(hidden)]
-impl crate::model::execution::plan::Plan {
-    #[deprecated = "use `parse_arguments`"]
-    pub fn read(
-        &self,
-        raw: &crate::model::execution::parameter::Arguments,
-    ) -> Result<crate::model::execution::parameter::Arguments, String> {
-        Ok(self.parse_arguments(raw)?)
-    }
-    #[deprecated = "use `bind`"]
-    pub fn with(&self, arguments: &crate::model::execution::parameter::Arguments) -> Result<Self, String> {
-        Ok(self.bind(arguments)?)
-    }
-}
-
-#[doc(hidden)]
-impl crate::model::syntax::Syntax {
-    #[deprecated = "use `escape`"]
-    pub fn write(self, text: &str, value: &str) -> Result<crate::model::syntax::Escaped, String> {
-        Ok(self.escape(text, value)?)
-    }
-}
-
-#[doc(hidden)]
-impl crate::model::execution::drill::Drills {
-    #[deprecated = "use `for_plan`"]
-    pub fn of<'a, 'b>(
-        &'a self,
-        plan: &'b crate::model::ids::PlanName,
-    ) -> impl Iterator<Item = &'a crate::model::execution::drill::DrillSettings> + use<'a, 'b> {
-        self.for_plan(plan)
-    }
-}
-
 crate::renamed_methods! {
 impl crate::journal::anchor::Anchor {
     pub fn read(text: &str) -> Result<Vec<Self>, usize> { parse_all }
@@ -125,78 +91,6 @@ impl crate::journal::state::run::RunLedger {
 }
 impl crate::journal::state::run::StepLedger {
     pub fn is_over(&self) -> bool { is_finished }
-}
-impl crate::model::detection::condition::Condition {
-    pub fn wanted_down(&self) -> Vec<crate::model::ids::ProbeName> { down_probes }
-}
-impl crate::model::detection::extent::Extent {
-    pub fn with(self, previous: &Self) -> Self { merge }
-}
-impl crate::model::detection::facts::Follower {
-    pub fn is(&self, other: &Self) -> bool { is_same_replica }
-}
-impl crate::model::detection::health::Observation {
-    pub fn meaning(
-        self,
-        causes: &std::collections::BTreeMap<crate::model::CauseKind, crate::model::detection::health::Meaning>
-    ) -> Self { reclassify }
-}
-impl crate::model::detection::histogram::Bucket {
-    pub fn at(index: usize) -> Option<Self> { from_index }
-    pub fn of(duration: std::time::Duration) -> Self { from_duration }
-    pub fn place(self) -> usize { index }
-}
-impl crate::model::detection::window::WindowSettings {
-    pub fn crossed_after(&self) -> std::time::Duration { time_to_breach }
-    pub fn forgotten_after(&self) -> std::time::Duration { retention }
-    pub fn needed(&self) -> f64 { required_samples }
-    pub fn shortest(&self) -> std::time::Duration { shortest_window }
-}
-impl crate::model::execution::readiness::Finding {
-    pub fn judged(
-        subject: impl Into<String>,
-        aspect: crate::model::execution::readiness::Aspect,
-        problem: Option<String>
-    ) -> Self { from_problem }
-    pub fn measuring(self, key: &str, value: impl std::fmt::Display) -> Self { with_measurement }
-    pub fn observed(subject: &str, observed: crate::model::execution::step::Observed) -> Self { from_observed }
-}
-impl crate::model::execution::readiness::PlanReadiness {
-    pub fn later(&self) -> usize { deferred_count }
-}
-impl crate::model::execution::reference::Reference {
-    pub fn all_in(value: &serde_json::Value) -> Vec<(String, Self)> { find_all }
-    pub fn of(value: &serde_json::Value) -> Option<Self> { from_value }
-}
-impl crate::model::execution::schedule::BlackoutWindow {
-    pub fn holds(&self, at: &jiff::Zoned) -> bool { contains }
-}
-impl crate::model::execution::terms::Terms {
-    pub fn are_none(&self) -> bool { is_default }
-    pub fn may_leave_out(&self) -> bool { is_conditional }
-}
-impl crate::model::record::Entry {
-    pub fn told(&self) -> (String, String) { kind_and_details }
-}
-impl crate::model::response::notice::Audience {
-    pub fn hears_of(self, kind: crate::model::response::notice::NoticeKind) -> bool { receives }
-}
-impl crate::model::response::notice::Notice {
-    pub fn of_daemon(
-        at: crate::model::time::WallTime,
-        kind: crate::model::response::notice::NoticeKind,
-        importance: crate::model::response::notice::Importance,
-        subject: String
-    ) -> Self { for_daemon }
-}
-impl crate::model::Trigger {
-    pub fn is_by_hand(&self) -> bool { is_manual }
-}
-impl crate::model::settings::Settings {
-    pub fn place_of(&self, name: &crate::model::ids::ScenarioName) -> Option<usize> { scenario_index }
-}
-impl crate::model::token::Token {
-    pub fn by(&self) -> String { identity }
 }
 impl crate::report::incident::Report {
     pub fn of(journal: &[crate::report::incident::ChainedRecord], id: &crate::model::ids::IncidentId)

@@ -4,15 +4,11 @@
 #![allow(missing_docs, deprecated, clippy::all, reason = "each item is documented and linted under its present name")]
 
 pub(crate) mod command;
-pub(crate) mod facts;
 pub(crate) mod journal;
 mod methods;
-pub(crate) mod model;
-pub(crate) mod observation;
+mod observation;
 pub(crate) mod predictions;
 pub(crate) mod records;
-mod renamed;
-pub(crate) mod sizing;
 
 pub use crate::detect::voting::ballot::{BallotRejection as Refused, BallotValidator as Juror};
 pub use crate::engine::Engine as Brain;

@@ -4,21 +4,10 @@
 use std::time::Duration;
 
 use crate::journal::state::ledger::Ledger;
-use crate::model::{ActionSpec, HumanDuration, Parameter, Plan, ScenarioSettings, Settings, WallTime};
+use crate::model::execution::action_facts::released_ttl;
+use crate::model::{Plan, ScenarioSettings, Settings, WallTime};
 use crate::plan::{RecoveryBudget, RegionOutlook, cache_time, cache_time_of, predict_regions, recovery_budgets};
 use crate::report::matrix::{EvidenceView, build_evidence};
-
-pub(crate) fn released_ttl(spec: &ActionSpec, _: &[Parameter]) -> Option<Duration> {
-    let changes_record = matches!(
-        spec.kind.as_str(),
-        "arc.routing_control" | "cloudflare.dns" | "dns.update" | "route53.shift" | "route53.upsert_alias"
-    );
-    if !changes_record || *spec.parameter("proxied") == true {
-        return None;
-    }
-    let ttl = spec.parameter("ttl").as_str().and_then(|ttl| ttl.parse().ok());
-    Some(ttl.map_or(Duration::from_secs(60), HumanDuration::get))
-}
 
 #[cfg_attr(clippy, deprecated = "use `cache_time`")]
 pub fn resolver_time(plan: &Plan) -> Duration {

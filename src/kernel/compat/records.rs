@@ -11,13 +11,10 @@ use crate::engine::recording::replay::{ReplayReport, replay};
 use crate::event::EngineEffect;
 use crate::journal::cluster::adopt::{Conflict, merge, standalone_pause};
 use crate::journal::cluster::peers::Peers;
-use crate::journal::encoding::kind_and_details;
-use crate::journal::legacy::entry::{Entry, Record};
 use crate::journal::legacy::events::{Effect, Event};
-use crate::journal::legacy::translate::decode;
 use crate::journal::state::grants::Grants;
 use crate::journal::state::ledger::{IllegalRecord, Ledger};
-use crate::model::record::StoredEntry;
+use crate::model::legacy::entry::{Entry, Record};
 use crate::model::{
     Ballot, IncidentId, JournalEntry, JournalFormat, JournalRecord, MonoTime, Now, ProbeName, Settings, StepDownReason,
     WallTime,
@@ -36,32 +33,12 @@ fn to_records(records: &[Record]) -> Result<Vec<JournalRecord>, IllegalRecord> {
     records.iter().map(to_record).collect()
 }
 
-/// For the functions that cannot fail. To them, a change that does not parse is a plain command.
-fn to_entry(entry: &Entry) -> JournalEntry {
-    decode(entry.clone()).unwrap_or_else(|_| entry.clone().into())
-}
-
-#[doc(hidden)]
-impl Record {
-    pub fn decode_or_command(&self) -> JournalRecord {
-        let stored = StoredEntry::Legacy(serde_json::to_string(&self.entry).unwrap_or_default().into());
-        JournalRecord { seq: self.seq, at: self.at, entry: to_entry(&self.entry), stored }
-    }
-}
-
 fn to_links(journal: &[ChainedRecord]) -> Vec<ChainLink> {
     journal.iter().map(|chained| ChainLink::new(chained.record.decode_or_command(), chained.checksum.clone())).collect()
 }
 
 fn to_effects(effects: Vec<EngineEffect>) -> Vec<Effect> {
     effects.into_iter().map(Into::into).collect()
-}
-
-#[doc(hidden)]
-impl Entry {
-    pub fn kind_and_details(&self) -> (String, String) {
-        kind_and_details(&Record { seq: 0, at: WallTime(0), entry: self.clone() }.decode_or_command())
-    }
 }
 
 #[doc(hidden)]
@@ -125,18 +102,18 @@ impl Ledger {
 impl Grants {
     #[cfg_attr(clippy, deprecated = "use `track`")]
     pub fn apply(&mut self, entry: &Entry) {
-        self.track(&to_entry(entry));
+        self.track(&entry.decode_or_command());
     }
 
     #[cfg_attr(clippy, deprecated = "no longer part of the API")]
     pub fn needs_second_format(&self, entry: &Entry) -> bool {
-        self.needs_concurrent_runs(&to_entry(entry))
+        self.needs_concurrent_runs(&entry.decode_or_command())
     }
 }
 
 #[cfg_attr(clippy, deprecated = "no longer part of the API")]
 pub fn needs_third_format(entry: &Entry) -> bool {
-    matches!(to_entry(entry), JournalEntry::EpochsSkipped { .. })
+    matches!(entry.decode_or_command(), JournalEntry::EpochsSkipped { .. })
 }
 
 #[doc(hidden)]
@@ -267,7 +244,7 @@ impl IncidentScope {
 
     #[cfg_attr(clippy, deprecated = "use `includes`")]
     pub fn owns(&self, entry: &Entry) -> bool {
-        self.includes(&to_entry(entry))
+        self.includes(&entry.decode_or_command())
     }
 }
 
@@ -275,7 +252,7 @@ impl IncidentScope {
 impl IncidentContext {
     #[cfg_attr(clippy, deprecated = "use `needs`")]
     pub fn is_relevant(&self, entry: &Entry) -> bool {
-        self.needs(&to_entry(entry))
+        self.needs(&entry.decode_or_command())
     }
 }
 
@@ -283,7 +260,7 @@ impl IncidentContext {
 impl EventContext {
     #[cfg_attr(clippy, deprecated = "use `needs`")]
     pub fn is_relevant(&self, entry: &Entry) -> bool {
-        self.needs(&to_entry(entry))
+        self.needs(&entry.decode_or_command())
     }
 
     #[cfg_attr(clippy, deprecated = "use `build_reports`")]

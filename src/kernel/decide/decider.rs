@@ -69,7 +69,7 @@ impl Decider {
             scenario_indexes: index_scenarios(&settings),
             services: ServiceIndex::new(&settings),
             severity_ranks: rank_severities(&settings),
-            record_ttl: crate::compat::predictions::released_ttl,
+            record_ttl: crate::model::execution::action_facts::released_ttl,
             cache_times: RefCell::default(),
             declared_ttls: RefCell::default(),
             orphans: Vec::new(),

@@ -108,7 +108,7 @@ pub(crate) struct Detector {
     pub(crate) peer_last_up: LastUpByDomain,
     pub(crate) last_bad: Option<MonoTime>,
     pub(crate) latency: Option<Duration>,
-    #[serde(default, deserialize_with = "crate::compat::facts::deserialize_stored")]
+    #[serde(default, deserialize_with = "crate::model::detection::facts::deserialize_stored")]
     pub(crate) facts: Option<Box<ProbeFacts>>,
     /// The time at which `facts` was reported.
     #[serde(rename = "told_at", default)]

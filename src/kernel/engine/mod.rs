@@ -125,7 +125,7 @@ impl Engine {
 
     /// Sets the facts about actions. Without them, no parameter value that an operator supplies is rejected.
     pub fn set_action_facts(&mut self, facts: ActionFacts) {
-        self.decider.set_record_ttl(facts.record_ttl);
+        self.decider.set_record_ttl(facts.record_ttl());
         self.runs.set_facts(facts);
         self.index_resources();
         self.apply_shared_limits();

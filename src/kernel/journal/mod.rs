@@ -2,8 +2,6 @@
 
 pub mod anchor;
 pub mod cluster;
-#[doc(hidden)]
-pub mod encoding;
 pub(crate) mod events;
 pub mod evidence;
 pub(crate) mod failover_window;

@@ -3,11 +3,11 @@
 use crate::event::Refusal;
 use crate::event::buffer::Effects;
 use crate::journal::cluster::status::DaemonStatus;
-use crate::journal::encoding::encode_record;
 use crate::journal::legacy;
 use crate::journal::state::ledger::{IllegalRecord, Ledger};
 use crate::journal::state::run::RunLedger;
 use crate::journal::times::MonotonicTimes;
+use crate::model::encoding::encode_record;
 use crate::model::response::order::{OrderChange, Orders};
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{JournalEntry, JournalFormat, JournalRecord, Now, RunId};

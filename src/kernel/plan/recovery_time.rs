@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+pub use crate::model::execution::action_facts::RecordTtl;
 use crate::model::{
-    ActionSpec, EffectKind, HumanDuration, Parameter, Plan, PlanName, ScenarioSettings, Settings, Step, StepEndKind,
-    StepGuard, Work,
+    EffectKind, HumanDuration, Plan, PlanName, ScenarioSettings, Settings, Step, StepEndKind, StepGuard, Work,
 };
 use crate::plan::correlation::{correlation_budget, indexed_correlation_budget};
 use crate::plan::detection_time::detection_budget;
@@ -134,11 +134,6 @@ pub fn default_estimate(work: &Work, timeout: HumanDuration) -> HumanDuration {
     };
     expected.min(timeout)
 }
-
-/// Returns the time for which resolvers keep a record that a routing action changes; `None` if it changes none. Only
-/// the action's provider knows that.
-#[doc(hidden)]
-pub type RecordTtl = fn(&ActionSpec, &[Parameter]) -> Option<Duration>;
 
 /// Returns the time after the end of a plan for which resolvers may still send clients to the old address.
 #[doc(hidden)]

@@ -2,40 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::json;
-
 use crate::model::execution::reference::Reference;
+pub(crate) use crate::model::execution::router_check::is_router_check;
+pub use crate::model::execution::router_check::{checked_route, router_check};
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{ActionSpec, AdjustmentKind, EffectKind, HumanDuration, OnError, Plan, Step, StepName, Terms, Work};
 use crate::plan::ancestors;
 use crate::plan::moves::{effect, steps_before};
-
-/// The kind of the check's action. No configuration can name it, and a release that does not know it calls nothing.
-const KIND: &str = "router.check";
-/// The keys of its parameters, which hold the kind and the parameters of the step that moves the traffic.
-const ROUTE_KIND: &str = "kind";
-const ROUTE_PARAMETERS: &str = "parameters";
-
-/// Returns the action that moves the traffic, if `spec` checks its router.
-#[doc(hidden)]
-pub fn checked_route(spec: &ActionSpec) -> Option<ActionSpec> {
-    if spec.kind != KIND.into() {
-        return None;
-    }
-    let (kind, params) = (spec.params.get(ROUTE_KIND)?.as_str()?.into(), spec.params.get(ROUTE_PARAMETERS)?.clone());
-    Some(ActionSpec { kind, params, effect: EffectKind::Route, ..spec.clone() })
-}
-
-/// Returns the action that checks the router of `route`.
-#[doc(hidden)]
-pub fn router_check(route: &ActionSpec) -> ActionSpec {
-    let params = json!({ ROUTE_KIND: route.kind, ROUTE_PARAMETERS: route.params });
-    ActionSpec { kind: KIND.into(), effect: EffectKind::Verify, params, ..route.clone() }
-}
-
-pub(crate) fn is_router_check(step: &Step) -> bool {
-    step.work.action().is_some_and(|spec| spec.effect == EffectKind::Verify && spec.kind == KIND.into())
-}
 
 /// Returns a check for each router that the move needs after its promotion, and that `needs_proof`.
 pub(crate) fn router_checks(plan: &Plan, needs_proof: impl Fn(&ActionSpec) -> bool) -> Vec<Step> {

@@ -1,8 +1,9 @@
 use std::time::Duration;
 
+use crate::fixtures;
 use crate::model::{
     ActionSpec, Condition, EffectKind, ExpectedState, HumanDuration, OnError, Plan, ProbeName, ProbeSettings, Retry,
-    Settings, Step, StepName, Subject, Weighted, Work, fixtures,
+    Settings, Step, StepName, Subject, Weighted, Work,
 };
 
 use super::*;

@@ -3,11 +3,11 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::journal::encoding::kind_and_details;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::{IllegalRecord, Ledger};
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::access::display_name;
+use crate::model::encoding::kind_and_details;
 use crate::model::text::{output_lines, without_output};
 use crate::model::time_format::{format_dated, truncate_to_millis};
 use crate::model::{

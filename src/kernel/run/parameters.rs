@@ -1,85 +1,23 @@
 //! Fills operator-supplied parameters into a plan. Invalid values are reported before the run starts, not by a step in
 //! the middle of it.
 
-use std::collections::BTreeSet;
-use std::fmt;
-use std::sync::Arc;
-
 use serde_json::Value;
 
-use crate::compat::predictions::released_ttl;
+pub use crate::model::execution::action_facts::{ActionFacts, touches_from_target};
 use crate::model::execution::reference::{Reference, format_value};
 use crate::model::indexes::StepIndex;
-use crate::model::{
-    ActionSpec, Arguments, EffectKind, InvalidValue, Parameter, Plan, ResourceKind, Step, StepGuard, Touch,
-};
-use crate::plan::RecordTtl;
+use crate::model::{Arguments, EffectKind, InvalidValue, Parameter, Plan, Step, StepGuard, Touch};
 use crate::wording::steps::RejectedArguments;
 
-type ValidateFn = dyn Fn(&ActionSpec) -> Vec<InvalidValue> + Send + Sync;
-type TouchesFn = dyn Fn(&ActionSpec, &[Parameter]) -> BTreeSet<Touch> + Send + Sync;
-
-/// The facts about actions that need no call. The engine does not know any action's parameters, so its creator supplies
-/// these.
-#[derive(Clone)]
-pub struct ActionFacts {
-    validate: Arc<ValidateFn>,
-    touches: Arc<TouchesFn>,
-    pub(crate) record_ttl: RecordTtl,
-}
-
-impl ActionFacts {
-    /// Creates the facts from two functions. `validate` checks an action whose values are all known, as `check` does
-    /// for one in the file. `touches` returns the resources that an action changes, using the plan's parameters to
-    /// bound unresolved values.
-    pub fn new(
-        validate: impl Fn(&ActionSpec) -> Vec<InvalidValue> + Send + Sync + 'static,
-        touches: impl Fn(&ActionSpec, &[Parameter]) -> BTreeSet<Touch> + Send + Sync + 'static,
-    ) -> Self {
-        Self { validate: Arc::new(validate), touches: Arc::new(touches), record_ttl: released_ttl }
-    }
-
-    /// Sets the source of the TTLs that predictions include. Without it, only the released actions have one.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_record_ttl(self, record_ttl: RecordTtl) -> Self {
-        Self { record_ttl, ..self }
-    }
-
-    /// Returns the resources that the action changes; none if it only reads.
-    pub fn touches(&self, spec: &ActionSpec, parameters: &[Parameter]) -> BTreeSet<Touch> {
-        (self.touches)(spec, parameters)
-    }
-
-    /// Returns the resources that a plan changes, each with its step's index. Notifications are excluded, because they
-    /// cannot conflict.
-    pub(crate) fn touched_by(&self, plan: &Plan) -> Vec<(StepIndex, Touch)> {
-        let steps = StepIndex::enumerate(&plan.steps);
-        let actions = steps.filter_map(|(index, step)| Some((index, step.work.action()?)));
-        let actions = actions.filter(|(_, spec)| spec.effect != EffectKind::Notify);
-        actions
-            .flat_map(|(index, spec)| self.touches(spec, &plan.parameters).into_iter().map(move |touch| (index, touch)))
-            .collect()
-    }
-}
-
-impl Default for ActionFacts {
-    /// Accepts every action, and uses its display target as the name of the resource that it changes.
-    fn default() -> Self {
-        Self::new(|_| Vec::new(), |spec, _| touches_from_target(spec))
-    }
-}
-
-/// Returns the resources that an action changes, judging only by its target, for actions whose parameters are opaque.
-pub fn touches_from_target(spec: &ActionSpec) -> BTreeSet<Touch> {
-    let changes = spec.effect != EffectKind::Verify;
-    changes.then(|| Touch::new(ResourceKind::Other, [spec.target.as_str()])).into_iter().collect()
-}
-
-impl fmt::Debug for ActionFacts {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("ActionFacts")
-    }
+/// Returns the resources that a plan changes, each with its step's index. Notifications are excluded, because they
+/// cannot conflict.
+pub(crate) fn touched_by(plan: &Plan, facts: &ActionFacts) -> Vec<(StepIndex, Touch)> {
+    let steps = StepIndex::enumerate(&plan.steps);
+    let actions = steps.filter_map(|(index, step)| Some((index, step.work.action()?)));
+    let actions = actions.filter(|(_, spec)| spec.effect != EffectKind::Notify);
+    actions
+        .flat_map(|(index, spec)| facts.touches(spec, &plan.parameters).into_iter().map(move |touch| (index, touch)))
+        .collect()
 }
 
 /// Returns the plan with the parameters that an operator supplied.
@@ -126,7 +64,7 @@ fn validate_step(template: &Step, step: &Step, parameters: &[Parameter], facts: 
         let arguments = names.into_iter().map(with_value).collect();
         RejectedArguments { step: &step.name, arguments, error: error.why }.to_string()
     };
-    (facts.validate)(spec).into_iter().map(describe).collect()
+    facts.validate(spec).into_iter().map(describe).collect()
 }
 
 /// True if the step is already known to be skipped.

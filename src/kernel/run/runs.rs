@@ -13,6 +13,7 @@ use crate::model::{
 };
 use crate::run::guards::approvers::ApprovalRequirements;
 use crate::run::parameters::ActionFacts;
+use crate::run::parameters::touched_by;
 use crate::run::state::activity::{Activity, ActivityState};
 use crate::run::state::budgets::Budgets;
 use crate::run::state::drill_schedule::DrillScheduler;
@@ -197,7 +198,7 @@ impl Runs {
         if self.drivers.is_empty() {
             self.resources = TouchIndex::default();
         }
-        let mut touches = self.facts.touched_by(&run.plan);
+        let mut touches = touched_by(&run.plan, &self.facts);
         touches.retain(|(step, _)| !run.defers(*step) && delegated.iter().all(|shared| shared.step != *step));
         let mut shared = Vec::new();
         for (step, touch) in &touches {

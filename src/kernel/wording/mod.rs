@@ -15,7 +15,6 @@ pub(crate) mod endings;
 pub(crate) mod guards;
 pub(crate) mod hazards;
 mod headline;
-pub mod holds;
 pub(crate) mod loss;
 pub mod names;
 mod outage;
@@ -39,3 +38,5 @@ pub(crate) use region::{Addition, RegionFact};
 pub use region::{count_services, list_names};
 pub(crate) use run::{Due, Lateness, Prompt, RunFact, RunTime, SlowStep};
 pub(crate) use service::{DrillFact, OldSide, ServiceFact};
+
+pub use crate::model::response::hold_wording as holds;

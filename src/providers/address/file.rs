@@ -14,7 +14,7 @@ use crate::sdk::config::values::server_name::{HostPort, read_url_file};
 use crate::sdk::host::private_file::replace_target;
 use crate::sdk::net::url_host::with_host;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use kernel::model::{Applied, Observed, Outputs, Verified};
+use model::{Applied, Observed, Outputs, Verified};
 
 /// Replaces the host of a URL in a file. The URL may contain a password, so messages show only its host.
 pub(crate) struct Set {

@@ -13,7 +13,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::validate_host_with_optional_port;
 use crate::sdk::config::values::server_name::validate_url_file;
 use crate::{Output, Parameters};
-use kernel::model::{EffectKind, HumanDuration, Syntax, Touch};
+use model::{EffectKind, HumanDuration, Syntax, Touch};
 
 /// `address.set` changes the host of the URL that a file on this machine contains. Every probe and step that reads its
 /// address with `{ file = "…" }` then uses the new host from its next connection on. Use it after a restore, whose new

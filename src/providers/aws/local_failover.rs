@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kernel::model::{Cause, ProbeFacts, ProbeObservation, Symptom};
+use model::{Cause, ProbeFacts, ProbeObservation, Symptom};
 
 /// The time that a database with a standby in its region gets from the first failure. A Multi-AZ instance takes
 /// longest, typically 60 to 120 s, and its clients must then reconnect.

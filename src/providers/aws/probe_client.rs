@@ -21,7 +21,7 @@ use crate::sdk::clients::{Api, Clients, Failure, FailureKind, LimitedApi};
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::prober::{ProbeContext, distance, wait_for_budget};
-use kernel::model::CauseKind;
+use model::CauseKind;
 
 /// A probe's client for one AWS region.
 pub struct AwsProbeClient {
@@ -118,7 +118,7 @@ pub(crate) async fn for_probe<T>(read: impl Future<Output = Result<T, Failure>>)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kernel::model::{Health, ProbeObservation};
+    use model::{Health, ProbeObservation};
 
     #[test]
     fn only_not_found_is_down() {

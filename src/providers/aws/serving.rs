@@ -10,7 +10,7 @@ use crate::sdk::action::phases::percent_of;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
-use kernel::model::Verified;
+use model::Verified;
 
 /// The share of the targets that is enough by default. One target that never starts must not hold the traffic of ten.
 const HEALTHY_PERCENT: u8 = 80;

@@ -18,7 +18,7 @@ use crate::sdk::net::dns;
 use crate::sdk::net::http::{HttpResponse, send};
 use crate::sdk::probe::traffic::{ReadTraffic, Traffic, points_to};
 use crate::sdk::traits::{Action, ActionContext, ActionResult, ParameterError, ReadyContext, TryAction};
-use kernel::model::{Applied, Finding, Observed, Verified};
+use model::{Applied, Finding, Observed, Verified};
 
 /// The default TTL of a new record, in seconds.
 const DEFAULT_TTL_SECS: u64 = 60;

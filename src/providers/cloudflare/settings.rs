@@ -15,7 +15,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::config::secret_validators;
 use crate::sdk::config::validators::validate_nonzero;
 use crate::sdk::config::values::secret::SecretText;
-use kernel::model::{HumanDuration, Touch};
+use model::{HumanDuration, Touch};
 
 /// `cloudflare.dns` points a DNS record in a Cloudflare zone to another target. If there is no such record, it is
 /// created. Done when the API lists the new target. To check what clients see, add a `verify.probe` step, or a

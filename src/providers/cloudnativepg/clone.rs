@@ -25,7 +25,7 @@ use crate::sdk::readiness::SERVICE_RULE;
 use crate::sdk::rejoin::receipt::{Proof, Receipt};
 use crate::sdk::rejoin::steps::{Comparison, OldData, Replacement, replace};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
-use kernel::model::Readiness;
+use model::Readiness;
 
 /// The time that one attempt waits for deleted objects to disappear.
 const DELETION_TIMEOUT: Duration = Duration::from_secs(600);

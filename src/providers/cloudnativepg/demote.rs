@@ -15,7 +15,7 @@ use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::config::SecretText;
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, ReadyContext, TryAction};
-use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+use model::{Applied, Aspect, Finding, Observed, Verified};
 
 /// Selects a replica's system identifier, its last checkpoint, and the end of the WAL that it has replayed.
 const POSITION_QUERY: &str = "SELECT system_identifier, timeline_id, redo_lsn - '0/0'::pg_lsn, \

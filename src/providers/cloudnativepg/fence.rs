@@ -19,7 +19,7 @@ use crate::sdk::config::SecretText;
 use crate::sdk::readiness::database::{Question, ask};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, ReadyContext, TryAction};
-use kernel::model::{Applied, Finding, Observed, Verified};
+use model::{Applied, Finding, Observed, Verified};
 
 /// The time after which a server counts as not responding.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -20,7 +20,7 @@ use crate::sdk::prober::stage::StageTracker;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
 use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters, Requirements};
-use kernel::model::{Cause, CauseKind, HumanDuration, ProbeFacts, ProbeObservation, Role};
+use model::{Cause, CauseKind, HumanDuration, ProbeFacts, ProbeObservation, Role};
 
 /// See [`CloudnativepgProbe`].
 struct Cloudnativepg {

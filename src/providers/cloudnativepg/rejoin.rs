@@ -22,7 +22,7 @@ use crate::sdk::readiness::database::{Question, ask};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::rejoin::receipt::{self, Proof};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ParameterError, ReadyContext, TryAction};
-use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+use model::{Applied, Aspect, Finding, Observed, Verified};
 
 /// Selects a replica's system identifier, its timeline, and the position from which it asks for WAL.
 const RECEIVED_QUERY: &str = "SELECT system_identifier, greatest(timeline_id, min_recovery_end_timeline), \

@@ -17,7 +17,7 @@ use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::failure::one_line;
 use crate::sdk::hex::sha256_prefix;
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError};
-use kernel::model::Finding;
+use model::Finding;
 
 /// The annotation that lists the instances on which the operator keeps PostgreSQL stopped.
 pub(super) const FENCED_INSTANCES: &str = "cnpg.io/fencedInstances";

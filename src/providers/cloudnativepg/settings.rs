@@ -14,7 +14,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::config::{KubernetesCluster, SecretText};
 use crate::sdk::rejoin::receipt::Receipt;
 use crate::{Output, Parameters};
-use kernel::model::{EffectKind, HumanDuration, Touch};
+use model::{EffectKind, HumanDuration, Touch};
 
 const CLUSTERS: &str = "clusters.postgresql.cnpg.io";
 const APPLICATIONS: &str = "applications.argoproj.io";

@@ -1,7 +1,7 @@
 //! The former error of reading an epoch-fenced target. Use `ActionError`.
 
 use crate::sdk::failure::Failure;
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// The reason that reading an epoch-fenced target gave no usable result.
 pub enum Halt {

@@ -3,7 +3,7 @@
 use std::sync::{Mutex, PoisonError};
 
 use crate::sdk::traits::{AddressedNotice, JournalError, Outbox};
-use kernel::model::Record;
+use model::Record;
 
 #[cfg_attr(clippy, deprecated = "use `failoverd::store::journal::JournalStore`")]
 pub trait Journal: Send {

@@ -152,7 +152,7 @@ impl crate::http::request::Request {
     }
 }
 
-kernel::renamed_methods! {
+model::renamed_methods! {
 impl crate::aws::client::Region {
     pub fn given_endpoint(&self, sdk_id: &str) -> Option<String> { endpoint_override }
 }
@@ -183,9 +183,9 @@ impl crate::kubernetes::api::object::ObjectRef {
 }
 impl crate::notify::templating::renderer::Renderer {
     pub fn is_plain(&self) -> bool { is_passthrough }
-    pub fn say(&self, notice: &kernel::model::response::notice::Notice, daemon: &str)
+    pub fn say(&self, notice: &model::response::notice::Notice, daemon: &str)
         -> crate::notify::templating::renderer::RenderedMessage { render }
-    pub fn say_json(&self, template: &serde_json::Value, notice: &kernel::model::response::notice::Notice, daemon: &str)
+    pub fn say_json(&self, template: &serde_json::Value, notice: &model::response::notice::Notice, daemon: &str)
         -> Result<serde_json::Value, String> { render_json }
 }
 impl crate::postgres::client::Session {
@@ -246,10 +246,10 @@ impl crate::sdk::config::values::server_name::ServerName {
 }
 impl crate::sdk::failure::Failure {
     pub fn again(reason: impl AsRef<str>) -> Self { retryable }
-    pub fn applied(self) -> kernel::model::execution::step::Applied { into_applied }
-    pub fn not_sent(self) -> kernel::model::execution::step::Applied { into_not_sent }
-    pub fn observed(self) -> kernel::model::execution::step::Observed { into_observed }
-    pub fn verified(self) -> kernel::model::execution::step::Verified { into_verified }
+    pub fn applied(self) -> model::execution::step::Applied { into_applied }
+    pub fn not_sent(self) -> model::execution::step::Applied { into_not_sent }
+    pub fn observed(self) -> model::execution::step::Observed { into_observed }
+    pub fn verified(self) -> model::execution::step::Verified { into_verified }
 }
 impl crate::sdk::net::proxy::Proxies {
     pub fn give(&self, builder: reqwest::ClientBuilder) -> reqwest::ClientBuilder { configure }
@@ -262,8 +262,8 @@ impl crate::aws::probe_client::AwsProbeClient {
     pub fn until(&self) -> std::time::Instant { deadline }
 }
 impl crate::sdk::prober::classify::ProbeError {
-    pub fn theirs(kind: kernel::model::CauseKind, detail: impl Into<String>) -> Self { target }
-    pub fn ours(kind: kernel::model::CauseKind, detail: impl Into<String>) -> Self { local }
+    pub fn theirs(kind: model::CauseKind, detail: impl Into<String>) -> Self { target }
+    pub fn ours(kind: model::CauseKind, detail: impl Into<String>) -> Self { local }
     pub fn is_cut(&self) -> bool { is_connection_reset }
     pub fn is_no_network(&self) -> bool { is_network_unreachable }
 }
@@ -278,7 +278,7 @@ impl crate::scheduler::RecheckTrigger {
     pub fn now(&self) { fire }
 }
 impl crate::scheduler::RunnerHandle {
-    pub fn nudge(&self, probe: &kernel::model::ids::ProbeName) -> crate::scheduler::RecheckTrigger { recheck_trigger }
+    pub fn nudge(&self, probe: &model::ids::ProbeName) -> crate::scheduler::RecheckTrigger { recheck_trigger }
 }
 impl crate::sdk::traits::ActionContext {
     pub fn left(&self) -> std::time::Duration { remaining }
@@ -300,7 +300,7 @@ impl crate::notify::receivers::registry::NotifyRoute {
     pub fn is_acknowledged(&self) -> bool { supports_acknowledgement }
 }
 impl crate::notify::Templates {
-    pub fn of(&self, audience: kernel::model::response::notice::Audience)
+    pub fn of(&self, audience: model::response::notice::Audience)
         -> Option<&crate::notify::AudienceTemplates> { for_audience }
 }
 impl crate::http::StepText {

@@ -9,7 +9,7 @@ use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::{observation_of, observation_with_facts, run_attempt};
 use crate::sdk::sanitize::secrets::Scrub;
 use crate::sdk::traits::{AnyProbe, Prober, scrubbed};
-use kernel::model::{Cause, Facts, Observation, ProbeObservation};
+use model::{Cause, Facts, Observation, ProbeObservation};
 
 /// A repeated check of one endpoint.
 #[cfg_attr(clippy, deprecated = "use `Prober`")]

@@ -6,7 +6,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::scheduler::{AttemptReport, RunnerHandle, Scheduler, SchedulerEvent};
-use kernel::model::{Observation, ProbeName};
+use model::{Observation, ProbeName};
 
 /// The result and timing of one attempt.
 #[derive(Clone, Debug, PartialEq)]

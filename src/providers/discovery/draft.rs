@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use super::services::{self, DiscoveredPart, DraftHealth, Entry};
-use kernel::model::{HumanDuration, text};
+use model::{HumanDuration, text};
 
 /// Quotes `value` as a TOML string.
 pub fn quoted(value: &str) -> String {

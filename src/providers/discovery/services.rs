@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use kernel::model::{HumanDuration, text};
+use model::{HumanDuration, text};
 
 /// Words that say what a resource is or where it runs, and not which service it belongs to.
 const GENERIC_WORDS: &str = "alb amazonaws api app asg aurora backup cache central cluster com database db default dr \

@@ -28,7 +28,7 @@ use crate::sdk::prober::{ProbeBuildError, ProbeContext};
 use crate::sdk::sync::lock;
 use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, HumanDuration, ProbeObservation};
+use model::{CauseKind, HumanDuration, ProbeObservation};
 
 const DNS_CAUSES: &[CauseRow] = &[
     down(

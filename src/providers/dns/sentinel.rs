@@ -2,7 +2,7 @@
 //! holds the same value in quotes.
 
 use crate::sdk::traits::ActionContext;
-use kernel::model::RunId;
+use model::RunId;
 
 /// Formats the sentinel value for a context.
 pub(crate) fn format_sentinel(context: &ActionContext) -> String {

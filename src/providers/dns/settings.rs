@@ -18,7 +18,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::config::secret_validators;
 use crate::sdk::config::validators::validate_nonzero;
 use crate::sdk::config::values::secret::SecretText;
-use kernel::model::{EffectKind, HumanDuration, Touch};
+use model::{EffectKind, HumanDuration, Touch};
 
 /// `dns.verify` waits until all authoritative servers of the zone, and all `resolvers`, answer with exactly the
 /// expected values. It changes nothing. Meanwhile it shows which server still gives which answer. The `timeout` of the

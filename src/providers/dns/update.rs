@@ -21,7 +21,7 @@ use crate::sdk::net::dns;
 use crate::sdk::probe::traffic::{ReadTraffic, Traffic, points_to};
 use crate::sdk::readiness::{check_targets, finding_from_failure, with_ttl_advice};
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, Permit, ReadyContext, TryAction};
-use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+use model::{Applied, Aspect, Finding, Observed, Verified};
 
 /// The default TTL, and the TTL of the sentinel, in seconds.
 const DEFAULT_TTL: u32 = 60;

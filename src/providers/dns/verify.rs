@@ -13,7 +13,7 @@ use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
 use crate::sdk::clients::Failure;
 use crate::sdk::net::dns;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ParameterError, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// Maximum number of servers queried. Zones rarely have more than eight name servers with two addresses each.
 const MAX_SERVERS: usize = 32;

@@ -15,8 +15,8 @@ use crate::sdk::host::jobs::supervisor::Request;
 use crate::sdk::host::jobs::{JobId, Jobs, log};
 use crate::sdk::host::process::Termination;
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, ReadyContext, TryAction};
-use kernel::model::text::with_output;
-use kernel::model::{Applied, Aspect, Finding, Observed, Outputs, Verified};
+use model::text::with_output;
+use model::{Applied, Aspect, Finding, Observed, Outputs, Verified};
 
 /// Default size at which the log is rotated.
 const DEFAULT_OUTPUT_BYTES: u32 = 4 << 20;

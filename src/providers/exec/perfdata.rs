@@ -2,7 +2,7 @@
 //!
 //! Thresholds and limits are ignored, because the exit code carries the plugin's own assessment.
 
-use kernel::model::Measurement;
+use model::Measurement;
 
 /// Maximum number of measurements that are retained.
 const MAX_MEASUREMENTS: usize = 32;

@@ -25,8 +25,8 @@ use crate::sdk::prober::{ProbeBuildError, ProbeContext, read_secret};
 use crate::sdk::sanitize::redact::redact;
 use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{Cause, CauseKind, HumanDuration, Measurement, ProbeFacts, ProbeObservation, Symptom};
-use kernel::report::view::ProbeView;
+use model::detection::facts::PROCESS_RUNNING;
+use model::{Cause, CauseKind, HumanDuration, Measurement, ProbeFacts, ProbeObservation, Symptom};
 
 /// Maximum number of bytes retained per output stream.
 const MAX_OUTPUT_BYTES: usize = 64 * 1024;
@@ -135,7 +135,7 @@ fn interpret_status(
         let output = PluginOutput::new(&process.out.text(), &process.err.text(), redactor);
         return output.abnormal_exit(&status.argv[0], &describe_ending(process.ending));
     };
-    let figure = Measurement { name: ProbeView::RUNNING.into(), value: f64::from(runs), unit: String::new() };
+    let figure = Measurement { name: PROCESS_RUNNING.into(), value: f64::from(runs), unit: String::new() };
     let mut facts = ProbeFacts { measurements: vec![figure], ..ProbeFacts::default() };
     if !runs {
         facts.set(Symptom::Stopped);

@@ -18,7 +18,7 @@ use crate::sdk::host::process::{
 };
 use crate::sdk::sanitize::redact::redact;
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, ReadyContext, TryAction};
-use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+use model::{Applied, Aspect, Finding, Observed, Verified};
 
 /// Default number of bytes retained per output stream.
 const DEFAULT_OUTPUT_BYTES: u32 = 64 * 1024;

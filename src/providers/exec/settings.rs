@@ -17,7 +17,7 @@ use crate::sdk::config::values::secret::SecretText;
 use crate::sdk::config::{secret_validators, trust};
 use crate::sdk::sanitize::redact::redact;
 use crate::{Output, Parameters};
-use kernel::model::{EffectKind, HumanDuration, Repeat, ResourceKind, Syntax, Touch};
+use model::{EffectKind, HumanDuration, Repeat, ResourceKind, Syntax, Touch};
 
 /// `exec.run` runs a program on this host, without a shell. Done when its exit code is one of `success`. It cannot be
 /// undone. A program that changes something has at most 30 seconds, unless it is a `job`.

@@ -46,7 +46,7 @@ use crate::sdk::prober::tls::{blame_missing_certificate, negotiate, server_name}
 use crate::sdk::prober::{ProbeBuildError, ProbeContext, read_secret};
 use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, HumanDuration, ProbeObservation};
+use model::{CauseKind, HumanDuration, ProbeObservation};
 
 /// Maximum size of a response, which holds only one number.
 const MAX_RESPONSE_BYTES: usize = 4096;

@@ -12,7 +12,7 @@ use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, run
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::net::http::send;
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// Sets a switch, unless a newer epoch has set it.
 pub(super) struct SetSwitch {

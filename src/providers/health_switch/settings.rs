@@ -11,7 +11,7 @@ use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::action::router::moves_traffic;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
-use kernel::model::{HumanDuration, ResourceKind, Touch};
+use model::{HumanDuration, ResourceKind, Touch};
 
 /// `health_switch.set` turns a health switch on or off. failoverd answers the health checks of a DNS provider at
 /// `/health/NAME`: with 200 while the switch is on, and with 503 while it is off. The provider then moves the traffic

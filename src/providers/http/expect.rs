@@ -16,7 +16,7 @@ use super::transport::response::Response;
 use crate::sdk::net::http_body::{self, BodyMismatch};
 use crate::sdk::prober::ProbeBuildError;
 use crate::sdk::prober::classify::ProbeError;
-use kernel::model::{CauseKind, HumanDuration};
+use model::{CauseKind, HumanDuration};
 
 /// Maximum size of a compiled regular expression.
 const MAX_PATTERN_BYTES: usize = 1 << 20;

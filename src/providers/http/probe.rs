@@ -30,7 +30,7 @@ use crate::sdk::prober::connection_cache::reuse_or_connect;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
 use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, HumanDuration, ProbeObservation};
+use model::{CauseKind, HumanDuration, ProbeObservation};
 
 /// Maximum number of redirects that are followed.
 const MAX_REDIRECTS: usize = 10;

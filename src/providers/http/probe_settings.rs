@@ -15,7 +15,7 @@ use crate::sdk::config::validators::{
 };
 use crate::sdk::config::{ClientCertificate, IpFamily, Secret, SecretText, secret_validators};
 use crate::sdk::prober::tls::{TlsOptions, validate_server_name};
-use kernel::model::HumanDuration;
+use model::HumanDuration;
 
 /// Sends an HTTP request. The target is up if the status, the headers, the body and the latency of the response are
 /// as configured. A body in gzip or deflate is decompressed, and its first 1 MiB is read. The probe does not wait for

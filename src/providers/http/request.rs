@@ -16,7 +16,7 @@ use crate::sdk::net::http::{HttpResponse, MAX_BODY_BYTES, send};
 use crate::sdk::net::http_body::{self, BodyMismatch};
 use crate::sdk::readiness::reachability;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ParameterError, Permit, ReadyContext, TryAction};
-use kernel::model::{Applied, Aspect, Finding, Observed, Outputs, Verified};
+use model::{Applied, Aspect, Finding, Observed, Outputs, Verified};
 
 /// Maximum length of a response body in evidence and errors.
 const MAX_BODY_EXCERPT_CHARS: usize = 200;

@@ -32,7 +32,7 @@ use crate::sdk::prober::{ProbeBuildError, ProbeContext, read_secret};
 use crate::sdk::sanitize::redact::is_secret_key;
 use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, HumanDuration, ProbeObservation};
+use model::{CauseKind, HumanDuration, ProbeObservation};
 
 /// Maximum size of a captured value.
 const MAX_CAPTURED_BYTES: usize = 16 * 1024;

@@ -18,7 +18,7 @@ use crate::sdk::config::validators::{
 };
 use crate::sdk::config::values::secret::{Secret, SecretText};
 use crate::sdk::sanitize::redact::is_secret_key;
-use kernel::model::HumanDuration;
+use model::HumanDuration;
 
 /// Maximum number of steps in a sequence.
 pub(super) const MAX_STEPS: usize = 8;

@@ -16,7 +16,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::config::secret_validators;
 use crate::sdk::config::validators::{validate_method, validate_not_empty, validate_statuses};
 use crate::sdk::config::values::secret::SecretText;
-use kernel::model::{EffectKind, HumanDuration, Repeat, Touch};
+use model::{EffectKind, HumanDuration, Repeat, Touch};
 
 /// `http.request` sends an HTTP request. Done when the status of the response is one of `status` and its body matches
 /// `expect`.

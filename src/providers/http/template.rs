@@ -16,7 +16,7 @@ use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::tls::server_name;
 use crate::sdk::prober::{ProbeBuildError, read_secret};
 use crate::sdk::sanitize::redact::is_secret_key;
-use kernel::model::CauseKind;
+use model::CauseKind;
 
 /// The request as configured. Its secrets are read each time that it is built.
 pub(super) struct Template {

@@ -24,7 +24,7 @@ use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
 use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, HumanDuration, ProbeObservation};
+use model::{CauseKind, HumanDuration, ProbeObservation};
 
 const ICMP_CAUSES: &[CauseRow] = &[
     down(CauseKind::Timeout, "the host did not answer within `timeout`"),

@@ -11,7 +11,7 @@ use kube::core::ApiResource;
 use super::api::cluster::{AccessAttributes, Cluster};
 use crate::KubernetesPermission;
 use crate::sdk::clients::Clients;
-use kernel::model::{Aspect, Finding};
+use model::{Aspect, Finding};
 
 /// Reviews every Kubernetes permission that a step requires. Returns no findings if it requires none.
 pub async fn check_permissions(

@@ -13,7 +13,7 @@ use super::api::object::{conditions, integer_at, items, resource, value_at};
 use crate::sdk::clients::Failure;
 use crate::sdk::failure::one_line;
 use crate::sdk::traits::ActionContext;
-use kernel::model::Blocker;
+use model::Blocker;
 
 /// Returns the resource `pods`.
 pub(crate) fn pod_resource() -> ApiResource {

@@ -22,7 +22,7 @@ use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext, observation_of};
 use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters, Requirements};
-use kernel::model::{Cause, CauseKind, HumanDuration, ProbeObservation};
+use model::{Cause, CauseKind, HumanDuration, ProbeObservation};
 
 /// Maximum number of nodes that are checked.
 const MAX_NODES: usize = 2000;

@@ -26,7 +26,7 @@ use crate::sdk::prober::connection_cache::reuse_or_connect;
 use crate::sdk::prober::resolver::NameResolver;
 use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::prober::{ProbeContext, classify, wait_for_budget};
-use kernel::model::{CauseKind, HumanDuration};
+use model::{CauseKind, HumanDuration};
 
 /// Age at which a replacement client is built. kube would run the plugin itself a minute before the token expires, and
 /// the shortest-lived tokens (EKS) last 15 minutes.
@@ -359,7 +359,7 @@ pub(crate) fn path_segment(name: &str) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kernel::model::{Health, ProbeObservation};
+    use model::{Health, ProbeObservation};
 
     #[test]
     fn only_api_not_found_status_means_down() {

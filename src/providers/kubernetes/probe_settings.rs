@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::sdk::action::objects::ObjectSelection;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement, Verb};
 use crate::sdk::config::KubernetesCluster;
-use kernel::model::HumanDuration;
+use model::HumanDuration;
 
 /// Checks the API server of a Kubernetes cluster (`readyz`), a Deployment (`deployment`) or nodes (`nodes_ready`).
 /// Set exactly one of them.

@@ -37,9 +37,7 @@ use crate::sdk::prober::{ProbeBuildError, ProbeClients, ProbeContext, check_role
 use crate::sdk::sync::lock;
 use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{
-    Cause, CauseKind, Follower, HumanDuration, Lag, OffsetUnit, ProbeFacts, ProbeObservation, Role, Symptom,
-};
+use model::{Cause, CauseKind, Follower, HumanDuration, Lag, OffsetUnit, ProbeFacts, ProbeObservation, Role, Symptom};
 
 /// A commit that has waited this long is unlikely to be acknowledged soon.
 const COMMIT_HANG_THRESHOLD: Duration = Duration::from_secs(3);

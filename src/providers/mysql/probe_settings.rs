@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::sdk::config::SecretText;
-use kernel::model::Role;
+use model::Role;
 
 /// Logs in to a MySQL or MariaDB server and reads its role and its GTIDs. The server is up if it responds, and if role
 /// and `query` are as configured. It is degraded while commits wait for a semi-synchronous replica (`commits_hang`).

@@ -16,7 +16,7 @@ use crate::sdk::config::{Secret, SecretText, secret_validators};
 use crate::sdk::net::dns::parse_host_and_port;
 use crate::sdk::rejoin::receipt::Receipt;
 use crate::{Output, Parameters};
-use kernel::model::{EffectKind, HumanDuration, Repeat, ResourceKind, Syntax, Touch};
+use model::{EffectKind, HumanDuration, Repeat, ResourceKind, Syntax, Touch};
 
 pub(super) const URL_SCHEMES: &[&str] = &["mysql", "mariadb"];
 pub(super) const DEFAULT_PORT: u16 = 3306;

@@ -15,7 +15,7 @@ use crate::sdk::clients::Clients;
 use crate::sdk::config::SecretText;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
-use kernel::model::HumanDuration;
+use model::HumanDuration;
 
 /// A dead man's switch: the daemon requests this URL regularly, and the service behind it alerts when the requests
 /// stop. They stop when the daemon is gone or hangs, and when none of its receivers for operators is ready.

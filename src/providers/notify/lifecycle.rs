@@ -1,7 +1,7 @@
 //! Maps alerts to a provider's deduplication keys and severities.
 
 use crate::sdk::hex;
-use kernel::model::{Alert, AlertCause, Importance, Notice};
+use model::{Alert, AlertCause, Importance, Notice};
 
 /// Maximum length of PagerDuty's `dedup_key`, the shortest limit among the providers.
 const MAX_KEY_BYTES: usize = 255;
@@ -90,7 +90,7 @@ pub(crate) fn alert_level(notice: &Notice) -> AlertLevel {
 mod tests {
     use super::*;
     use crate::notify::sample;
-    use kernel::model::{AlertKey, AlertLabels, NoticeKind};
+    use model::{AlertKey, AlertLabels, NoticeKind};
 
     #[test]
     fn maps_user_defined_severities() {

@@ -30,7 +30,7 @@ pub use templating::templates::{AudienceTemplates, Template, Templates};
 pub mod sample {
     //! Sample notices for tests.
 
-    use kernel::model::{Importance, Notice, NoticeKind, Severity, WallTime};
+    use model::{Importance, Notice, NoticeKind, Severity, WallTime};
 
     /// Returns a paging notice of the incident `INC-1`.
     pub fn page(kind: NoticeKind, severity: &str) -> Notice {

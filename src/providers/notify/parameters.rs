@@ -11,7 +11,7 @@ use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::{SecretText, secret_validators};
 use crate::sdk::traits::AnyNotifier;
-use kernel::model::{Audience, Readiness};
+use model::{Audience, Readiness};
 
 /// The inputs for building a notifier.
 pub struct NotifierContext<'a> {

@@ -12,7 +12,7 @@ use super::receivers::{email, jsm, opsgenie, pagerduty, slack, statuspage};
 use crate::aws::iam::simulate::check_in_region;
 use crate::aws::sns;
 use crate::sdk::clients::Clients;
-use kernel::model::Readiness;
+use model::Readiness;
 
 impl NotifyRoute {
     /// Checks that the receiver's secrets can be read and that it responds. Credentials are verified where the provider

@@ -27,7 +27,7 @@ use tokio_rustls::client::TlsStream;
 use crate::sdk::failure::format_error_chain;
 use crate::sdk::net::dial::race;
 use crate::sdk::net::resolver::{ResolveError, Resolver};
-use kernel::model::HumanDuration;
+use model::HumanDuration;
 
 /// Time limit of the greeting, and of each command before DATA.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(5 * 60);

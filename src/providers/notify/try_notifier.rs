@@ -8,7 +8,7 @@ use futures::TryFutureExt;
 
 use super::error::DeliveryError;
 use crate::sdk::traits::{DEFAULT_DELIVERY_TIMEOUT, Notifier, SendError, Threads};
-use kernel::model::Notice;
+use model::Notice;
 
 /// A [`Notifier`] that fails with a [`DeliveryError`]. See [`Notifier`] for the contract of each method.
 pub(crate) trait TryNotifier: Send + Sync {

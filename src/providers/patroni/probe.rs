@@ -30,7 +30,7 @@ use crate::sdk::prober::{ProbeBuildError, ProbeContext, check_role, distance, ob
 use crate::sdk::sync::lock;
 use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, Health, HumanDuration, ProbeFacts, ProbeObservation, Role, Symptom};
+use model::{CauseKind, Health, HumanDuration, ProbeFacts, ProbeObservation, Role, Symptom};
 
 const CAUSES: &[CauseRow] = &[
     down(CauseKind::WrongRole, "the cluster has no leader, or the leader does not have the role `expect`"),

@@ -17,7 +17,7 @@ use crate::sdk::config::validators::validate_address;
 use crate::sdk::config::values::secret::{Secret, SecretText};
 use crate::sdk::rejoin::receipt::Receipt;
 use crate::{Output, Parameters};
-use kernel::model::{EffectKind, HumanDuration, ResourceKind, Role, Touch};
+use model::{EffectKind, HumanDuration, ResourceKind, Role, Touch};
 
 const ACCESS: &str = "the login of Patroni's REST API, and a PostgreSQL superuser";
 

@@ -18,7 +18,7 @@ use crate::sdk::config::validators::{validate_at_least_one, validate_not_empty};
 use crate::sdk::config::values::secret::SecretText;
 use crate::sdk::retention::{FILE, TAKEN};
 use crate::{Output, Parameters};
-use kernel::model::{EffectKind, HumanDuration, ResourceKind, Touch, parse_time};
+use model::{EffectKind, HumanDuration, ResourceKind, Touch, parse_time};
 
 /// `postgres.follow` brings the old primary back as a standby of the new one, after the failover. Done when it streams
 /// from the new primary.

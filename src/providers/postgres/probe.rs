@@ -43,7 +43,7 @@ use crate::sdk::prober::{ProbeBuildError, ProbeClients, ProbeContext, distance, 
 use crate::sdk::sync::lock;
 use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{Cause, CauseKind, Epoch, Fork, HumanDuration, ProbeFacts, ProbeObservation, Role, Symptom};
+use model::{Cause, CauseKind, Epoch, Fork, HumanDuration, ProbeFacts, ProbeObservation, Role, Symptom};
 
 /// A commit that has waited this long is unlikely to finish soon on its own.
 const COMMIT_HANG_THRESHOLD: Duration = Duration::from_secs(3);

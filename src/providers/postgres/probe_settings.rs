@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::sdk::config::SecretText;
-use kernel::model::{HumanDuration, Role};
+use model::{HumanDuration, Role};
 
 /// Logs in to a PostgreSQL server and reads its role and replication lag. The server is up if it answers, and if
 /// role, lag and `query` are as configured. It is degraded while commits hang (`commits_hang`), and down while it

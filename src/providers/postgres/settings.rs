@@ -17,7 +17,7 @@ use crate::sdk::config::secret_validators;
 use crate::sdk::config::validators::{validate_file, validate_nonzero};
 use crate::sdk::config::values::secret::SecretText;
 use crate::{Output, Parameters};
-use kernel::model::{EffectKind, HumanDuration, Repeat, ResourceKind, Syntax, Touch};
+use model::{EffectKind, HumanDuration, Repeat, ResourceKind, Syntax, Touch};
 
 /// The schemes of a PostgreSQL URL.
 pub(super) const URL_SCHEMES: &[&str] = &["postgresql", "postgres"];

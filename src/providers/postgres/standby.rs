@@ -6,7 +6,7 @@ use crate::postgres::client::Session;
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, Denied};
-use kernel::model::{Aspect, Finding};
+use model::{Aspect, Finding};
 
 /// The subject of the findings.
 const SUBJECT: &str = "PostgreSQL standby";

@@ -26,7 +26,7 @@ use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::prober::{ProbeBuildError, ProbeContext, observation_of, read_secret};
 use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, HumanDuration, ProbeObservation};
+use model::{CauseKind, HumanDuration, ProbeObservation};
 
 /// The causes that this probe can report.
 const CAUSES: &[CauseRow] = &[
@@ -344,7 +344,7 @@ pub(crate) fn fuzz_response(text: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kernel::model::Health;
+    use model::Health;
 
     const ABOVE: Thresholds = Thresholds { above: Some(5.0), below: None, equals: None };
 

@@ -12,7 +12,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::config::secret_validators;
 use crate::sdk::config::values::secret::SecretText;
 use crate::{Output, Parameters};
-use kernel::model::{EffectKind, HumanDuration, Repeat, ResourceKind, Touch};
+use model::{EffectKind, HumanDuration, Repeat, ResourceKind, Touch};
 
 /// `redis.command` sends one command. Only commands that are safe to repeat are allowed. Every other command is
 /// refused.

@@ -11,7 +11,7 @@ use super::replication::{Role, fetch_role};
 use crate::sdk::clients::Failure;
 use crate::sdk::config::SecretText;
 use crate::sdk::readiness::description::{Comparison, Description, Difference, Harm, Property, harms};
-use kernel::model::{Aspect, Finding};
+use model::{Aspect, Finding};
 
 /// How the names of the properties begin that are no settings.
 const USER: &str = "user ";

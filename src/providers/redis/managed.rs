@@ -17,7 +17,7 @@ use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::config::SecretText;
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{Action, ActionContext, Denied, ReadyContext};
-use kernel::model::{Applied, Finding, Observed, Verified};
+use model::{Applied, Finding, Observed, Verified};
 
 /// The channel to which every sentinel subscribes on every server that it monitors.
 const HELLO_CHANNEL: &str = "__sentinel__:hello";

@@ -10,7 +10,7 @@ use redis::{Cmd, Value as Reply, cmd};
 use crate::redis::client::{connect, query};
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::config::SecretText;
-use kernel::model::{Aspect, Finding};
+use model::{Aspect, Finding};
 
 /// Checks the commands on a dedicated connection, so that no other command ends up between MULTI and DISCARD.
 pub(crate) async fn check(name: &str, url: &SecretText, commands: &[Cmd], deadline: Instant) -> Finding {

@@ -35,7 +35,7 @@ use crate::sdk::prober::{ProbeBuildError, ProbeClients, ProbeContext, distance, 
 use crate::sdk::sync::lock;
 use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, Epoch, HumanDuration, Lag, ProbeFacts, ProbeObservation, Role, Symptom};
+use model::{CauseKind, Epoch, HumanDuration, Lag, ProbeFacts, ProbeObservation, Role, Symptom};
 
 /// Silence after which the stream counts as ended, whatever the replica reports. A primary pings every 10 s
 /// (`repl-ping-replica-period`), but a replica keeps its link up for 60 s (`repl-timeout`).

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::sdk::config::SecretText;
-use kernel::model::{HumanDuration, Role};
+use model::{HumanDuration, Role};
 
 /// Connects to a Redis server and runs `PING` and `ROLE`. The server is up if both succeed, and if role and lag are
 /// as configured. A node of Redis Cluster also needs `CLUSTER INFO` to show a master for each slot.

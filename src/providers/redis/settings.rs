@@ -12,7 +12,7 @@ use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::secret_validators;
 use crate::sdk::config::values::secret::SecretText;
-use kernel::model::{EffectKind, HumanDuration, ResourceKind, Touch};
+use model::{EffectKind, HumanDuration, ResourceKind, Touch};
 
 /// `redis.promote` promotes a replica to a master (`REPLICAOF NO ONE`). Done when `ROLE` reports `master` and the
 /// server has accepted a write: `DEL` of a key that does not exist. With an ACL, the user needs

@@ -13,7 +13,7 @@ use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::traits::AnyAction;
 use crate::{Family, Kind, Parameters, Requirements, with_actions};
-use kernel::model::ActionKind;
+use model::ActionKind;
 
 /// Declares the action enum and its dispatch methods from the list of providers.
 macro_rules! action {

@@ -4,7 +4,7 @@ use super::probes::ProbeKind;
 use crate::aws::cloudwatch::replica_lag::METRICS_PER_CALL;
 use crate::aws::rds::listing::PAGE_SIZE;
 use crate::sdk::clients;
-use kernel::model::{ActionSpec, EffectKind};
+use model::{ActionSpec, EffectKind};
 
 pub use crate::aws::rds::listing::LISTED_FROM;
 #[doc(hidden)]

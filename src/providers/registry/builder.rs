@@ -10,9 +10,9 @@ use crate::sdk::action::router::ASSUMED_TTL;
 use crate::sdk::action::router_check::RouterCheck;
 use crate::sdk::clients::Clients;
 use crate::sdk::traits::AnyAction;
-use kernel::ActionFacts;
-use kernel::model::{ActionKind, ActionSpec, InvalidValue, Parameter};
-use kernel::plan::checked_route;
+use model::execution::action_facts::ActionFacts;
+use model::execution::router_check::checked_route;
+use model::{ActionKind, ActionSpec, InvalidValue, Parameter};
 
 /// An error building an action. `check` reports it before any run.
 #[derive(Debug, thiserror::Error)]

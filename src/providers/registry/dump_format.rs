@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use crate::aws::s3::Holds;
-use kernel::model::{Plan, Reference, StepName, Work};
+use model::{Plan, Reference, StepName, Work};
 
 /// JSON pointers to these actions' parameters within a step's parameters.
 const RESTORE_POINTER: &str = "/postgres/restore";

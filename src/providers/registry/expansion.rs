@@ -7,9 +7,9 @@ use serde_json::Value;
 
 use super::step_action::StepAction;
 use crate::ActionConfig;
-use kernel::model::execution::reference::resolve;
-use kernel::model::{ActionSpec, Arguments, Parameter, ParameterKind, Reference, Touch, UNRESOLVED};
-use kernel::run::parameters::touches_from_target;
+use model::execution::action_facts::touches_from_target;
+use model::execution::reference::resolve;
+use model::{ActionSpec, Arguments, Parameter, ParameterKind, Reference, Touch, UNRESOLVED};
 
 /// Maximum number of combinations. Beyond it, a parameter is treated as having any value.
 const MAX_COMBINATIONS: usize = 400;

@@ -11,14 +11,14 @@ use serde_json::Value;
 use super::expansion::touches;
 use crate::sdk::action::touches::server;
 use crate::sdk::config::SecretText;
-use kernel::model::{ActionSpec, ResourceKind, Touch};
+use model::{ActionSpec, ResourceKind, Touch};
 
 /// A database server that an action changes.
 #[doc(hidden)]
 pub struct TouchedServer {
     /// Its address as the secret has it, with the database if only that is changed.
     address: Touch,
-    /// See [`kernel::model::ProbeFacts::instance`]. `None` if it did not answer.
+    /// See [`model::ProbeFacts::instance`]. `None` if it did not answer.
     pub instance: Option<String>,
 }
 

@@ -12,7 +12,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
 use crate::sdk::traits::AnyProbe;
 use crate::{CauseRow, Requirements};
-use kernel::model::{HumanDuration, TargetHash};
+use model::{HumanDuration, TargetHash};
 
 /// Returns all kinds of probe.
 #[doc(hidden)]

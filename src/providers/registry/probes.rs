@@ -15,7 +15,7 @@ use crate::sdk::prober::marks::{MarkTarget, MarkingProbe};
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
 use crate::sdk::traits::AnyProbe;
 use crate::{CauseRow, ProbeParameters, Requirements, with_probes};
-use kernel::model::{HumanDuration, TargetHash};
+use model::{HumanDuration, TargetHash};
 
 /// Static metadata of one probe kind.
 #[derive(Clone, Copy, Debug)]

@@ -13,7 +13,7 @@ use crate::sdk::clients::Clients;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::traits::AnyNotifier;
-use kernel::model::Readiness;
+use model::Readiness;
 
 /// Returns the kinds of receiver, as spelled in the configuration.
 #[doc(hidden)]

@@ -12,7 +12,7 @@ use crate::sdk::probe::causes::unknown;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
 use crate::sdk::traits::AnyProbe;
 use crate::{CauseRow, ProbeParameters, Requirements};
-use kernel::model::{CauseKind, HumanDuration};
+use model::{CauseKind, HumanDuration};
 
 /// Asks the provider whether traffic goes where a routing step would send it. It changes nothing.
 ///

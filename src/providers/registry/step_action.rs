@@ -15,7 +15,7 @@ use crate::sdk::part::ParseError;
 use crate::sdk::sanitize::redact::redact;
 use crate::sdk::traits::AnyAction;
 use crate::{Parameters, Requirements};
-use kernel::model::{ActionKind, ActionSpec, InvalidValue, Syntax};
+use model::{ActionKind, ActionSpec, InvalidValue, Syntax};
 
 /// An action with its parameters. Its methods are those of [`ActionConfig`].
 #[doc(hidden)]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::actions::find_kind;
 use crate::sdk::action::phases::READ_TIMEOUT;
-use kernel::model::{Phase, StepCall};
+use model::{Phase, StepCall};
 
 /// The time after which a change that has got no answer has an unknown outcome.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);

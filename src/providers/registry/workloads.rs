@@ -8,7 +8,7 @@ use crate::kubernetes::KubernetesAction;
 use crate::kubernetes::gitops::deploys::{Side, check_last_deploy};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::readiness::description::{Comparison, Description, Harm};
-use kernel::model::{ActionSpec, Aspect, Finding};
+use model::{ActionSpec, Aspect, Finding};
 
 /// Returns no findings for a kind of workload that does not show its release.
 #[doc(hidden)]

@@ -45,7 +45,7 @@ pub use crate::sdk::prober::recheck::RecheckTrigger;
 use crate::sdk::prober::{TimeLimit, TimedAttempt, run_timed};
 use crate::sdk::sync::lock;
 use crate::sdk::traits::AnyProbe;
-use kernel::model::{CauseKind, Health, HumanDuration, ProbeName, ProbeObservation};
+use model::{CauseKind, Health, HumanDuration, ProbeName, ProbeObservation};
 
 #[allow(deprecated, reason = "the released paths")]
 pub use crate::compat::scheduler::{ProbeReport, ProbeRunner, RunnerEvent};

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::spec::{Pace, ProbeSpec};
-use kernel::model::ProbeName;
+use model::ProbeName;
 
 /// Normal-pace starts within one slice share a wake-up, which costs more than the start itself. Fast-pace starts are
 /// urgent and are not delayed.
@@ -290,7 +290,7 @@ fn phase(name: &ProbeName, interval: Duration) -> Duration {
 mod tests {
     use super::*;
     use crate::sdk::traits::Prober;
-    use kernel::model::ProbeObservation;
+    use model::ProbeObservation;
 
     struct PendingProbe;
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::sdk::traits::AnyProbe;
-use kernel::model::ProbeName;
+use model::ProbeName;
 
 /// A probe and its timing.
 #[derive(Clone)]

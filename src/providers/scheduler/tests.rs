@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 use crate::scheduler::{AttemptReport, MAX_IN_FLIGHT, Pace, ProbeSpec, RunnerHandle, Scheduler, SchedulerEvent};
 use crate::sdk::probe::tests::*;
 use crate::sdk::traits::Prober;
-use kernel::model::ProbeName;
+use model::ProbeName;
 
 enum FakeProbe {
     Up,
@@ -306,7 +306,7 @@ async fn all_probes_detect_closed_listener() {
 #[allow(deprecated, reason = "it is a program written against an earlier release")]
 async fn released_runner_reports_a_released_probe_unchanged() {
     use crate::scheduler::{ProbeRunner, RunnerEvent};
-    use kernel::model::{Facts, Observation};
+    use model::{Facts, Observation};
 
     struct Fixed(Observation);
 

@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// Maximum length of a reason in characters, enough for one line of a terminal or the journal.
 const MAX_REASON_CHARS: usize = 300;

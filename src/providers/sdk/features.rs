@@ -43,7 +43,7 @@ macro_rules! probe_without_feature {
                 &self,
                 path: &$crate::sdk::config::path::Path,
                 report: &mut $crate::sdk::config::diagnostics::report::Report<'_>,
-                _: kernel::model::HumanDuration,
+                _: model::HumanDuration,
             ) {
                 $crate::sdk::features::MissingFeature($feature).report(path, report);
             }

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::sdk::action::family::ActionVerb;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
-use kernel::model::HumanDuration;
+use model::HumanDuration;
 
 /// The settings of a part in one region: `{region}` is filled in, and tables by region are reduced to one entry.
 ///

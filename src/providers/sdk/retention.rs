@@ -4,7 +4,7 @@ use jiff::Timestamp;
 
 use crate::Output;
 use crate::sdk::clients::verified_backups::VerifiedBackups;
-use kernel::model::{Applied, HumanDuration};
+use model::{Applied, HumanDuration};
 
 /// After a long pause, all backups but the new one are past `keep`, and the new one may already hold the damage.
 const ALWAYS_KEPT: usize = 3;
@@ -60,7 +60,7 @@ pub(crate) fn keep_backup() -> Applied {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kernel::model::WallTime;
+    use model::WallTime;
 
     fn taken_at(seconds: &[i64]) -> Backups {
         seconds.iter().map(|second| (Timestamp::from_second(*second).unwrap(), format!("a/RUN-{second}"))).collect()

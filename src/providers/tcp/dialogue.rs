@@ -11,7 +11,7 @@ use crate::sdk::failure::one_line;
 use crate::sdk::prober::classify::{ProbeError, classify_io};
 use crate::sdk::prober::stage::{set_step, step_prefix};
 use crate::sdk::prober::{ProbeBuildError, read_secret};
-use kernel::model::CauseKind;
+use model::CauseKind;
 
 /// Data without a line end is matched once the server has paused for this long.
 const PARTIAL_LINE_WAIT: Duration = Duration::from_millis(100);

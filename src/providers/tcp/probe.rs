@@ -23,7 +23,7 @@ use crate::sdk::prober::tls::{blame_missing_certificate, negotiate, server_name}
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
 use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, HumanDuration, ProbeObservation};
+use model::{CauseKind, HumanDuration, ProbeObservation};
 
 const TCP_CAUSES: &[CauseRow] = &[
     down(CauseKind::WrongAnswer, "the server closed the connection, and no line matched a step's `expect`"),

@@ -24,7 +24,7 @@ use crate::sdk::traits::{AnyProbe, Prober};
 use crate::tcp::dialogue::Dialogue;
 use crate::tcp::probe::split_host_port;
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{Cause, CauseKind, HumanDuration, ProbeObservation};
+use model::{Cause, CauseKind, HumanDuration, ProbeObservation};
 
 const SECONDS_PER_DAY: i64 = 24 * 3600;
 

@@ -18,7 +18,7 @@ use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext, check_age, observation_of};
 use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters, Requirements};
-use kernel::model::{CauseKind, HumanDuration, ProbeObservation};
+use model::{CauseKind, HumanDuration, ProbeObservation};
 
 /// Maximum number of Backups that are listed.
 const MAX_BACKUPS: usize = 5000;

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement, Verb};
 use crate::sdk::config::KubernetesCluster;
-use kernel::model::HumanDuration;
+use model::HumanDuration;
 
 /// Checks the age of the newest completed Velero Backup. The age counts from the start of the backup, because its
 /// data is from that time. `PartiallyFailed` Backups do not count. The target is down if the Backup is too old. If

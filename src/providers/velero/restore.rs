@@ -16,7 +16,7 @@ use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::failure::one_line;
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
 use crate::velero::client::{NewestBackup, SCHEDULE_LABEL};
-use kernel::model::{Applied, Observed, Outputs, Verified};
+use model::{Applied, Observed, Outputs, Verified};
 
 /// Restores a Backup once per run.
 pub(super) struct Restore {

@@ -11,7 +11,7 @@ use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::validate_file;
 use crate::{Output, Parameters};
-use kernel::model::{EffectKind, HumanDuration, Touch};
+use model::{EffectKind, HumanDuration, Touch};
 
 fn velero() -> String {
     "velero".into()

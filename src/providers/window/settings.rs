@@ -10,7 +10,7 @@ use crate::sdk::probe::causes::{degraded, unknown};
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
 use crate::sdk::traits::AnyProbe;
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{BurnRate, CauseKind, HumanDuration, LatencyLimit, WindowSettings};
+use model::{BurnRate, CauseKind, HumanDuration, LatencyLimit, WindowSettings};
 
 /// Default minimum number of checks. Fewer are not statistically meaningful.
 const DEFAULT_MIN_CHECKS: u32 = 20;

@@ -1,5 +1,6 @@
 use super::*;
-use crate::model::{CauseKind, ProbeSettings, fixtures};
+use crate::fixtures;
+use crate::model::{CauseKind, ProbeSettings};
 
 fn detector(fall: u32, rise: u32) -> Detector {
     Detector::new(ProbeSettings { fall, rise, ..fixtures::probe("api") })

@@ -144,7 +144,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::model::fixtures;
+    use crate::fixtures;
     use crate::model::{CauseKind, ProbeObservation, ProbeSettings};
 
     fn local_detector(health: Health) -> Detector {

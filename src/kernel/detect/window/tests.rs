@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
-use crate::model::fixtures;
+use crate::fixtures;
 
 fn at(milliseconds: u64) -> MonoTime {
     MonoTime::ZERO + Duration::from_millis(3_600_000 + milliseconds)

@@ -27,6 +27,7 @@ use crate::model::{
 use crate::run::context::RunContext;
 use crate::run::drills::start::{start_drill, synthetic_scenario};
 use crate::run::parameters::bind_parameters;
+use crate::run::parameters::touched_by;
 use crate::run::runs::Runs;
 use crate::run::start::{NewRun, start_plan};
 use crate::wording::commands::{MoveAnswer, RunAnswer, StartRefusal, WrongHandler};
@@ -109,10 +110,10 @@ fn owning_service(settings: &Settings, runs: &Runs, plan: &Plan) -> ServiceName 
     if let Some(scenario) = settings.scenarios.iter().find(names_plan) {
         return scenario.service.clone();
     }
-    let touches = runs.facts().touched_by(plan);
+    let touches = touched_by(plan, runs.facts());
     let owner = settings.scenarios.iter().find(|scenario| {
         let other_touches = scenario.plan.as_ref().and_then(|plan| settings.plan(plan));
-        let other_touches = other_touches.map(|plan| runs.facts().touched_by(plan)).unwrap_or_default();
+        let other_touches = other_touches.map(|plan| touched_by(plan, runs.facts())).unwrap_or_default();
         touches.iter().any(|(_, touch)| other_touches.iter().any(|(_, other)| touch.overlaps(other)))
     });
     owner.map_or_else(|| plan.name.as_str().into(), |scenario| scenario.service.clone())

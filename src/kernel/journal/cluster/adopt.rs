@@ -1,8 +1,8 @@
 //! Merges the records that a member wrote in standalone mode into the cluster's journal.
 
 use super::peers::PAUSED_BY;
-use crate::journal::encoding::encode_record;
 use crate::journal::state::ledger::Ledger;
+use crate::model::encoding::encode_record;
 use crate::model::{JournalEntry, JournalFormat, JournalRecord, Term, WallTime};
 
 #[doc(hidden)]

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::entry::Record;
-use super::messages::decode_blocker;
 use crate::event::{Answer, Command, EngineEffect, EngineEvent, OperatorCommand, ReceivedVote, Refusal};
 use crate::model::access::Role;
+use crate::model::legacy::entry::Record;
+use crate::model::legacy::messages::decode_blocker;
 use crate::model::{
     Applied, CallId, CallOutcome, Cause, FailureDomain, Health, JournalFormat, MonoTime, Notice, Observation, Observed,
     ProbeName, Settings, StepCall, StepDownReason, Term, VantageId, Verified,

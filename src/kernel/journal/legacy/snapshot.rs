@@ -3,10 +3,10 @@
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::messages::{decode_abort, decode_newer_epoch};
 use crate::journal::state::incident::Incident;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::Abort;
+use crate::model::legacy::messages::{decode_abort, decode_newer_epoch};
 
 impl Serialize for RunLedger {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

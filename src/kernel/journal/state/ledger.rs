@@ -116,7 +116,7 @@ pub struct Ledger {
     pub(crate) maintenance: MaintenanceLog,
     /// The roles of each service with several regions. A service without an entry runs in its first region.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[serde(deserialize_with = "crate::journal::legacy::roles::deserialize_roles")]
+    #[serde(deserialize_with = "crate::model::legacy::roles::deserialize_roles")]
     pub(crate) roles: BTreeMap<ServiceName, ServiceRoles>,
     /// The commands that wait for further approvers, or for their turn.
     #[serde(default, skip_serializing_if = "Orders::is_empty")]

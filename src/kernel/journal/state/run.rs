@@ -5,10 +5,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::journal::legacy::trigger::Trigger;
 use crate::journal::state::compacted::Keyed;
 use crate::journal::state::error::RecordError;
 use crate::model::indexes::StepIndex;
+use crate::model::legacy::trigger::Trigger;
 use crate::model::{
     Abort, ActionSpec, Applied, Divergence, DrillPart, DrillTerms, DrillVerdict, EffectKind, Epoch, GuardStop,
     HumanDuration, IncidentId, JournalEntry, Outputs, Phase, Plan, PlanHash, Purpose, ReplicationEvidence, RunId,

@@ -1,10 +1,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::fixtures;
 use crate::model::{
     ActionSpec, Aspect, Dependency, DependencyKind, DependencyLocation, EffectKind, Finding, HumanDuration, Lag,
     MonoTime, OnError, Plan, PlanHash, PlanReadiness, Readiness, RegionName, Retry, Step, StepCheck, StepReadiness,
-    Terms, WallTime, Work, fixtures,
+    Terms, WallTime, Work,
 };
 use crate::report::view::VantageView;
 

@@ -69,7 +69,7 @@ impl ProbeView {
     /// What precedes the cause of a health check that should fail.
     pub(crate) const EXPECTED: &str = "as expected of this standby: ";
     /// The figure of a process's probe: 1 if it runs, and 0 if not.
-    pub const RUNNING: &str = "process_running";
+    pub const RUNNING: &str = crate::model::detection::facts::PROCESS_RUNNING;
 
     /// True for a primary that answers, and rejects writes.
     pub fn is_read_only_primary(&self) -> bool {

@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use crate::model::execution::touch::TouchIndex;
 use crate::model::{Plan, PlanName, ScenarioName, Settings};
 use crate::run::parameters::ActionFacts;
+use crate::run::parameters::touched_by;
 
 /// The plans and resources that require more than one approver.
 #[derive(Debug, Default)]
@@ -28,7 +29,7 @@ impl ApprovalRequirements {
             {
                 let required = requirements.plans.entry(plan.name.clone()).or_default();
                 *required = scenario.approvals.max(*required);
-                for (_, touch) in facts.touched_by(plan) {
+                for (_, touch) in touched_by(plan, facts) {
                     requirements.touches.insert(touch, scenario.approvals);
                 }
             }
@@ -41,7 +42,7 @@ impl ApprovalRequirements {
         if self.plans.is_empty() {
             return 1;
         }
-        let touches = facts.touched_by(plan);
+        let touches = touched_by(plan, facts);
         let by_touch = touches.iter().flat_map(|(_, touch)| self.touches.overlapping(touch)).copied();
         by_touch.chain(self.plans.get(&plan.name).copied()).max().unwrap_or(1)
     }

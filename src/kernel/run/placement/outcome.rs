@@ -273,14 +273,12 @@ impl SavedWrites {
             let output = |name: &str| outputs.get(name).filter(|value| !value.is_empty());
             let count = output(STRANDED_OUTPUT).filter(|count| count.split_whitespace().next() != Some("0"));
             has_writes |= count.is_some();
-            let copy = output(SAVED_TO_OUTPUT).map(|place| SavedCopy {
-                service: direction.service().clone(),
-                region: to.clone(),
-                place: place.clone(),
-                host: output(SAVED_ON_OUTPUT).cloned(),
-                bytes: output(SAVED_BYTES_OUTPUT).and_then(|bytes| bytes.parse().ok()),
-                saved_at: step.changed.unwrap_or(run.started),
-                run: run.id.clone(),
+            let copy = output(SAVED_TO_OUTPUT).map(|place| {
+                let (service, saved_at) = (direction.service().clone(), step.changed.unwrap_or(run.started));
+                let mut copy = SavedCopy::new(service, to.clone(), place.clone(), saved_at, run.id.clone());
+                copy.host = output(SAVED_ON_OUTPUT).cloned();
+                copy.bytes = output(SAVED_BYTES_OUTPUT).and_then(|bytes| bytes.parse().ok());
+                copy
             });
             if copies.iter().any(|other| Some(&other.place) == output(SAVED_TO_OUTPUT)) {
                 continue;

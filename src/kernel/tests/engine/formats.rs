@@ -1,7 +1,7 @@
 //! The stored form of records: what the earlier formats meant, and what the current one says.
 
-use failoverd_kernel::journal::encoding::{parse_record, stored_json};
 use failoverd_kernel::journal::state::ledger::Ledger;
+use failoverd_kernel::model::encoding::{parse_record, stored_json};
 use failoverd_kernel::model::*;
 use failoverd_kernel::{Command, EngineEvent};
 use serde_json::{Value, json};

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use failoverd_kernel::EngineEffect;
-use failoverd_kernel::journal::encoding::{parse_record, stored_json};
+use failoverd_kernel::model::encoding::{parse_record, stored_json};
 use failoverd_kernel::model::{JournalRecord, WallTime};
 use serde_json::Value;
 

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use failoverd_kernel::journal::encoding::kind_and_details;
+use failoverd_kernel::model::encoding::kind_and_details;
 use failoverd_kernel::model::{JournalRecord, Notice};
 use serde_json::{Map, Value};
 

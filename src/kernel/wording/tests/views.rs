@@ -115,7 +115,7 @@ fn passed_check_examples() -> String {
         Quorum,
         Benefit,
     ];
-    let source = include_str!("../../model/response/guard_name.rs");
+    let source = include_str!("../../../model/response/guard_name.rs");
     render(source, "GuardName", &examples, |&guard| format!("{}: {}", guard.as_str(), GuardDetail::Passed { guard }))
 }
 

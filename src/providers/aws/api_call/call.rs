@@ -14,7 +14,7 @@ use crate::aws::client::signed::{Request, SignedRequest};
 use crate::sdk::action::phases::{as_verified, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 pub(super) struct Call {
     pub params: AwsCall,

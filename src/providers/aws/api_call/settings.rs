@@ -13,7 +13,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::{is_host, validate_aws_region};
 use crate::sdk::config::values::arn::{Arn, Partition};
 use crate::{AwsPermission, Parameters};
-use kernel::model::{EffectKind, HumanDuration, Syntax, Touch};
+use model::{EffectKind, HumanDuration, Syntax, Touch};
 
 /// `aws.call` sends one signed request to any AWS API. Done when the answer to `look` matches `done_when`.
 ///

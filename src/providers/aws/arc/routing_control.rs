@@ -17,7 +17,7 @@ use crate::sdk::clients::{Clients, Failure, FailureKind, LimitedApi};
 use crate::sdk::failure::WriteFailure;
 use crate::sdk::probe::traffic::{ReadTraffic, Traffic};
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// Timeout for one endpoint, so that an unreachable endpoint does not use up the time of the other four.
 const ENDPOINT_TIMEOUT: Duration = Duration::from_secs(3);

@@ -13,7 +13,7 @@ use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::validate_aws_region;
 use crate::sdk::config::values::arn::Arn;
-use kernel::model::{HumanDuration, Touch};
+use model::{HumanDuration, Touch};
 
 /// `arc.routing_control` sets the states of routing controls, either all of them or none. Done when each has the given
 /// state.

@@ -18,7 +18,7 @@ use crate::sdk::action::phases::{call_deadline, is_enough};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::failure::{FailureKind, WriteFailure, one_line};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// A failed launch that is older says nothing about the present.
 const MAX_FAILURE_AGE_SECS: i64 = 600;

@@ -12,7 +12,7 @@ use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::values::arn::Arn;
-use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
+use model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
 
 /// `autoscaling.set_desired` sets the desired capacity of an Auto Scaling group. Done when the group has this desired
 /// capacity and as many instances are healthy and in service.

@@ -8,7 +8,7 @@ use super::region::{ConfigHook, Region};
 use crate::sdk::clients::{Clients, Failure, LimitedApi};
 use crate::sdk::config::values::arn::Partition;
 use crate::sdk::sync::lock;
-use kernel::model::AwsRole;
+use model::AwsRole;
 
 /// The clients by identity and region.
 type Regions = HashMap<(Option<AwsRole>, String), Arc<Region>>;

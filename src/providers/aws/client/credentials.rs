@@ -13,7 +13,7 @@ use aws_sdk_sts::error::ProvideErrorMetadata;
 use aws_sdk_sts::operation::assume_role::AssumeRoleError;
 
 use crate::sdk::failure::find_cause;
-use kernel::model::AwsRole;
+use model::AwsRole;
 
 /// Delay after which STS in the second region is tried as well. The SDK allows 5 s for both.
 const HEDGE_DELAY: Duration = Duration::from_millis(1500);

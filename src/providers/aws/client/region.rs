@@ -19,7 +19,7 @@ use super::endpoint::Variant;
 use crate::sdk::clients::CONNECT_TIMEOUT;
 use crate::sdk::failure::Failure;
 use crate::sdk::host::watched_files::Fingerprint;
-use kernel::model::AwsRole;
+use model::AwsRole;
 
 /// A hook that customizes the AWS configuration loader, for example to use another endpoint.
 pub type ConfigHook = dyn Fn(ConfigLoader) -> ConfigLoader + Send + Sync;

@@ -11,7 +11,7 @@ use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, down, unknown};
 use crate::sdk::prober::{ProbeBuildError, ProbeContext, observation_of};
 use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters, Requirements};
-use kernel::model::{CauseKind, HumanDuration, ProbeObservation};
+use model::{CauseKind, HumanDuration, ProbeObservation};
 
 use crate::aws::probe_client::AwsProbeClient;
 use crate::sdk::failure::one_line;

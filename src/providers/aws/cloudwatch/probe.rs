@@ -16,7 +16,7 @@ use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext, observation_of, observation_with_facts, read_server_name};
 use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters, Requirements};
-use kernel::model::{CauseKind, HumanDuration, ProbeFacts, ProbeObservation};
+use model::{CauseKind, HumanDuration, ProbeFacts, ProbeObservation};
 
 /// Maximum number of the newest periods that may be missing. CloudWatch publishes datapoints a minute or two late.
 const MAX_LATE_PERIODS: u32 = 2;
@@ -170,7 +170,7 @@ mod tests {
 
     use super::*;
     use crate::sdk::prober::ProbeClients;
-    use kernel::model::Health;
+    use model::Health;
 
     fn probe(required: u32, window_size: u32) -> Cloudwatch {
         let config = serde_json::from_value(serde_json::json!({

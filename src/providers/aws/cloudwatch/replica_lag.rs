@@ -17,7 +17,7 @@ use crate::aws::probe_client::{AwsProbeClient, if_prompt, to_probe_error};
 use crate::sdk::clients::reader::{Answers, Batch, Batching, CALL_TIMEOUT, Reader};
 use crate::sdk::clients::{Clients, Failure, LimitedApi};
 use crate::sdk::prober::classify::ProbeError;
-use kernel::model::Lag;
+use model::Lag;
 
 pub(super) const NAMESPACE: &str = "AWS/RDS";
 /// Maximum age of the datapoints that are queried.

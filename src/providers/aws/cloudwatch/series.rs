@@ -8,7 +8,7 @@ use aws_sdk_cloudwatch::types::{MetricDataQuery, MetricDataResult, StatusCode};
 use crate::aws::probe_client::{AwsProbeClient, to_probe_error};
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::prober::classify::ProbeError;
-use kernel::model::CauseKind;
+use model::CauseKind;
 
 /// One value of a metric, with the start of its period.
 #[derive(Clone, Copy, Debug)]

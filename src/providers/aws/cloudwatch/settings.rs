@@ -13,7 +13,7 @@ use crate::sdk::config::validators::{
     validate_at_least_one, validate_aws_region, validate_not_empty, validate_thresholds,
 };
 use crate::sdk::config::values::server_name::ServerName;
-use kernel::model::HumanDuration;
+use model::HumanDuration;
 
 /// Maximum number of datapoints that are evaluated.
 const MAX_DATAPOINTS: u32 = 100;

@@ -12,7 +12,7 @@ use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::{validate_aws_region, validate_not_empty};
 use crate::sdk::config::values::arn::Arn;
-use kernel::model::{EffectKind, HumanDuration, Repeat, Touch};
+use model::{EffectKind, HumanDuration, Repeat, Touch};
 
 /// `ecs.update_service` sets the number of tasks of an ECS service, starts a new deployment, or both. Done when the
 /// desired number of tasks is running. A deployment that the step starts must be completed, and fails the step if

@@ -19,7 +19,7 @@ use crate::sdk::action::phases::{call_deadline, is_enough};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::failure::one_line;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// Sets the task count of an ECS service, or redeploys it.
 /// <https://docs.aws.amazon.com/AmazonECS/latest/APIReference/API_UpdateService.html>

@@ -10,7 +10,7 @@ use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::values::arn::Arn;
 use crate::{Output, Parameters};
-use kernel::model::{EffectKind, HumanDuration, Touch};
+use model::{EffectKind, HumanDuration, Touch};
 
 /// `eks.wait_cluster` waits until an EKS cluster is `ACTIVE` or `UPDATING`, in which it serves too. It changes nothing.
 /// The `timeout` of the step limits the wait.

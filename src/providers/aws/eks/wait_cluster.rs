@@ -12,7 +12,7 @@ use crate::aws::PHASE_TIMEOUT;
 use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use kernel::model::{Applied, Observed, Outputs, Verified};
+use model::{Applied, Observed, Outputs, Verified};
 
 /// Waits until an EKS cluster is active. Changes nothing.
 /// <https://docs.aws.amazon.com/eks/latest/APIReference/API_DescribeCluster.html>

@@ -15,7 +15,7 @@ use crate::aws::consistency::LATE_START;
 use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// Makes another node the primary of a replication group.
 ///

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::Verb;
 use crate::sdk::part::{Change, Part, PartStep, Site, Stage, api_probe, hours, minutes};
-use kernel::model::HumanDuration;
+use model::HumanDuration;
 
 /// An ElastiCache global datastore with a replication group in each region.
 ///

@@ -19,7 +19,7 @@ use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
 use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters, Requirements};
-use kernel::model::{Cause, CauseKind, HumanDuration, Lag, ProbeFacts, ProbeObservation, Role};
+use model::{Cause, CauseKind, HumanDuration, Lag, ProbeFacts, ProbeObservation, Role};
 
 /// The causes that this probe can report.
 const CAUSES: &[CauseRow] = &[

@@ -12,7 +12,7 @@ use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::{validate_aws_region, validate_not_empty};
 use crate::sdk::config::values::arn::Arn;
-use kernel::model::{EffectKind, HumanDuration, Repeat, Touch};
+use model::{EffectKind, HumanDuration, Repeat, Touch};
 
 /// `elasticache.reboot` reboots nodes of a cache cluster. Their data is lost. Done when the cluster is `available`
 /// again.

@@ -11,7 +11,7 @@ use crate::aws::PHASE_TIMEOUT;
 use crate::sdk::action::phases::{call_deadline, refuse_read_only};
 use crate::sdk::clients::Clients;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 pub(super) struct WaitSecondary {
     pub params: ElasticacheWaitSecondary,

@@ -16,7 +16,7 @@ use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure, LimitedApi};
 use crate::sdk::probe::traffic::{ReadTraffic, Traffic};
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// The dial of a group for which none was ever set.
 const DEFAULT_DIAL: f32 = 100.0;

@@ -10,7 +10,7 @@ use crate::sdk::action::router::moves_traffic;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::values::arn::Arn;
-use kernel::model::{HumanDuration, Touch, UNRESOLVED};
+use model::{HumanDuration, Touch, UNRESOLVED};
 
 /// The region that hosts the API, regardless of the endpoint groups' regions.
 /// <https://docs.aws.amazon.com/global-accelerator/latest/api/Welcome.html>

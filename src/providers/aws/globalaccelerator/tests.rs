@@ -14,7 +14,7 @@ use super::*;
 use crate::ActionConfig;
 use crate::sdk::config::Limits;
 use crate::sdk::traits::{ActionContext, Authority, Denied};
-use kernel::model::{Applied, Epoch, Observed, Verified};
+use model::{Applied, Epoch, Observed, Verified};
 
 const ACCELERATOR: &str = "arn:aws:globalaccelerator::123456789012:accelerator/1234abcd";
 

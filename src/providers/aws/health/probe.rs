@@ -16,7 +16,7 @@ use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::prober::{ProbeBuildError, ProbeContext, observation_of};
 use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters, Requirements};
-use kernel::model::{Cause, CauseKind, HumanDuration, ProbeObservation};
+use model::{Cause, CauseKind, HumanDuration, ProbeObservation};
 
 /// The causes that this probe can report.
 const CAUSES: &[CauseRow] =

@@ -14,7 +14,7 @@ use crate::aws::consistency::STALE_READ;
 use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// Maximum number of pages of access keys that are read. A user has at most two keys.
 const MAX_PAGES: usize = 10;

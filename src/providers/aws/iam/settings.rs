@@ -10,7 +10,7 @@ use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::{validate_aws_region, validate_not_empty};
 use crate::sdk::config::values::arn::{Arn, Partition};
-use kernel::model::{EffectKind, HumanDuration, Touch};
+use model::{EffectKind, HumanDuration, Touch};
 
 /// The region of the IAM control plane.
 pub(super) const CONTROL_PLANE_REGION: &str = "us-east-1";

@@ -12,7 +12,7 @@ use super::settings::CONTROL_PLANE_REGION;
 use super::simulator::simulate;
 use crate::AwsPermission;
 use crate::sdk::clients::{Clients, FailureKind};
-use kernel::model::{ActionSpec, Aspect, Finding};
+use model::{ActionSpec, Aspect, Finding};
 
 /// Simulates every AWS permission that a step requires. Returns no findings if it requires none.
 pub async fn check_permissions(

@@ -12,7 +12,7 @@ use crate::sdk::clients::{Clients, Failure, LimitedApi};
 use crate::sdk::config::values::arn::Arn;
 use crate::sdk::readiness::{SIMULATED_FOR, acceptable_finding};
 use crate::{AwsPermission, aws};
-use kernel::model::{Aspect, Finding};
+use model::{Aspect, Finding};
 
 const OPERATION: &str = "iam SimulatePrincipalPolicy";
 /// The results that one page has by default.

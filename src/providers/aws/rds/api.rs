@@ -9,7 +9,7 @@ use aws_sdk_rds::types::{DbCluster, DbInstance, GlobalCluster};
 use super::listing;
 use super::status::{cluster_status, is_serving};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
-use kernel::model::{Outputs, Verified};
+use model::{Outputs, Verified};
 
 /// Returns a region's client once the RDS rate limit allows a call.
 pub(crate) async fn paced_client(clients: &Clients, region: &str, deadline: Instant) -> Result<Client, Failure> {

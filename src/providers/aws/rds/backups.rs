@@ -6,7 +6,7 @@ use aws_sdk_rds::types::{DbClusterSnapshot, DbSnapshot};
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
-use kernel::model::parse_time;
+use model::parse_time;
 
 /// Maximum number of pages of snapshots that are read, at 100 per page. By default RDS allows 100 manual snapshots.
 pub(crate) const MAX_SNAPSHOT_PAGES: usize = 20;

@@ -5,7 +5,7 @@ use aws_sdk_rds::types::DbInstance;
 use crate::aws::rds::placement::Placement;
 use crate::sdk::readiness::description::Property;
 use crate::sdk::readiness::{COMPARED, acceptable_finding};
-use kernel::model::{Aspect, Finding};
+use model::{Aspect, Finding};
 
 /// The value of a feature that an instance does not use.
 pub(super) const OFF: &str = "off";

@@ -5,7 +5,7 @@ use std::time::Instant;
 use crate::aws::client::read_request::ReadRequest;
 use crate::sdk::clients::{Clients, FailureKind};
 use crate::sdk::readiness::CUSTOMER_KEY;
-use kernel::model::{Aspect, Finding};
+use model::{Aspect, Finding};
 
 /// Checks that a key is enabled, and marks one that the customer manages, for which the caller needs permissions.
 /// <https://docs.aws.amazon.com/kms/latest/APIReference/API_DescribeKey.html>

@@ -13,7 +13,7 @@ use crate::aws;
 use crate::aws::probe_client::{AwsProbeClient, for_probe, if_prompt};
 use crate::sdk::clients::reader::{Answers, Batch, Batching, CALL_TIMEOUT, Reader};
 use crate::sdk::clients::{Failure, LimitedApi};
-use kernel::model::{CauseKind, ProbeObservation};
+use model::{CauseKind, ProbeObservation};
 
 const OPERATION: &str = "rds DescribeEvents";
 /// Older events are not read, so work whose end was never reported counts as over after this time.

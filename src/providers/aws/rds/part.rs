@@ -12,7 +12,7 @@ use crate::aws::rds::settings::promote::FENCED_OR;
 use crate::sdk::action::family::ActionVerb;
 use crate::sdk::config::SecretText;
 use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage, api_probe, hours, minutes, seconds};
-use kernel::model::HumanDuration;
+use model::HumanDuration;
 
 const LAST_WRITE: &str = "last-write";
 

@@ -4,7 +4,7 @@
 use aws_sdk_rds::types::{DbCluster, DbInstance, VpcSecurityGroupMembership};
 
 use crate::sdk::clients::{Failure, FailureKind};
-use kernel::model::{Aspect, Finding};
+use model::{Aspect, Finding};
 
 /// The network and parameter settings of a database. RDS chooses those that are `None` or empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

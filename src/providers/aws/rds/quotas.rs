@@ -13,7 +13,7 @@ use crate::aws;
 use crate::sdk::clients::{Clients, Failure, LimitedApi};
 use crate::sdk::readiness::{NOT_PROVED, acceptable_finding};
 use crate::sdk::sync::lock;
-use kernel::model::{Aspect, Finding};
+use model::{Aspect, Finding};
 
 /// The name under which `readiness.accepts` accepts a quota that is too low.
 const ACCEPT_AS: &str = "rds-quotas";

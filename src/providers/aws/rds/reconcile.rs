@@ -6,7 +6,7 @@ use crate::sdk::action::progress;
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::failure::WriteFailure;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
-use kernel::model::Applied;
+use model::Applied;
 
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(15);

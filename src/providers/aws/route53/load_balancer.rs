@@ -23,7 +23,7 @@ use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::probe::traffic::{is_address, points_to};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Finding, Observed, Verified};
+use model::{Applied, Finding, Observed, Verified};
 
 /// The time that a run waits for Elastic Load Balancing before it uses the address that was last read.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);

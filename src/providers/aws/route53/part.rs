@@ -9,7 +9,7 @@ use crate::dns::RouteRecordType;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::part::{Change, Part, PartStep, Site, Stage, route_probe};
-use kernel::model::HumanDuration;
+use model::HumanDuration;
 
 const DEFAULT_WEIGHT: u32 = 100;
 

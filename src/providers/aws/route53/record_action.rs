@@ -26,7 +26,7 @@ use crate::sdk::readiness::{
     with_ttl_advice,
 };
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+use model::{Applied, Aspect, Finding, Observed, Verified};
 
 /// The changes of one batch.
 pub(super) type Changes = Vec<(ChangeAction, ResourceRecordSet)>;

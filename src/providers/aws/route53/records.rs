@@ -11,7 +11,7 @@ use super::{Route53UpsertAlias, target_zones};
 use crate::dns::RouteRecordType;
 use crate::sdk::failure::Failure;
 use crate::sdk::traits::ParameterError;
-use kernel::model::{Epoch, RunId};
+use model::{Epoch, RunId};
 
 /// The default TTL of a new plain record, in seconds.
 const DEFAULT_TTL_SECS: i64 = 60;

@@ -17,7 +17,7 @@ use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::{validate_aws_region, validate_nonzero};
 use crate::sdk::config::values::arn::{Arn, Partition};
-use kernel::model::{HumanDuration, Touch, UNRESOLVED};
+use model::{HumanDuration, Touch, UNRESOLVED};
 
 /// `route53.upsert_alias` creates or changes an alias record or a plain record. Done when the record has the new target
 /// and Route 53 reports the change as `INSYNC`. An `A` and an `AAAA` alias that have the same target move together.

@@ -14,7 +14,7 @@ use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::validate_exactly_one;
 use crate::sdk::config::values::arn::Partition;
-use kernel::model::{HumanDuration, Touch};
+use model::{HumanDuration, Touch};
 
 /// `route53.shift` moves traffic between the weighted records of a name, or swaps its failover records. All `A`, `AAAA`
 /// and `CNAME` records change in one batch, with the epoch. Done when Route 53 reports the change as `INSYNC`.

@@ -19,7 +19,7 @@ use crate::sdk::action::phases::{call_deadline, check_backup_age};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::failure::WriteFailure;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ParameterError, Permit, TryAction};
-use kernel::model::{Applied, Observed, Outputs, Verified};
+use model::{Applied, Observed, Outputs, Verified};
 
 /// The default of `max_bytes`.
 const DEFAULT_MAX_BYTES: u64 = 100 * 1024 * 1024 * 1024;

@@ -16,7 +16,7 @@ use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext, check_age, observation_of};
 use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters, Requirements};
-use kernel::model::{Cause, CauseKind, HumanDuration, ProbeObservation};
+use model::{Cause, CauseKind, HumanDuration, ProbeObservation};
 
 /// Maximum number of pages that are listed, at 1000 keys per page.
 const MAX_PAGES: usize = 20;

@@ -8,7 +8,7 @@ use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::{validate_aws_region, validate_nonzero, validate_not_empty};
-use kernel::model::HumanDuration;
+use model::HumanDuration;
 
 /// Checks the age of the newest object under a prefix, for example to see whether backups are still written. The
 /// target is down if the object is too old. If that is not an outage, set `causes = { too_old = "degraded" }`.

@@ -18,7 +18,7 @@ use crate::sdk::action::phases::{call_deadline, single_output};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::retention::{Backups, KEPT, keep_backup};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// An upload has at most 10,000 parts, of at least 5 MiB.
 /// <https://docs.aws.amazon.com/AmazonS3/latest/userguide/qfacts.html>

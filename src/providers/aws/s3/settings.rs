@@ -15,7 +15,7 @@ use crate::sdk::config::validators::{validate_aws_region, validate_nonzero, vali
 use crate::sdk::config::values::arn::Arn;
 use crate::sdk::retention::KEPT;
 use crate::{Output, Parameters};
-use kernel::model::{EffectKind, HumanDuration, Syntax, Touch, UNRESOLVED};
+use model::{EffectKind, HumanDuration, Syntax, Touch, UNRESOLVED};
 
 /// `s3.fetch` downloads an object from S3 to a file on this machine: the object with the given key, or the newest one
 /// with a prefix. Done when the file has the size and modification time of the object.

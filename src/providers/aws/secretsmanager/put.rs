@@ -16,7 +16,7 @@ use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::hex;
 use crate::sdk::net::url_host::with_host;
 use crate::sdk::traits::{Action, ActionContext, ActionResult, ParameterError, ReadyContext, TryAction};
-use kernel::model::{Applied, Finding, Observed, Verified};
+use model::{Applied, Finding, Observed, Verified};
 
 /// Maximum size of a secret, in bytes.
 /// <https://docs.aws.amazon.com/secretsmanager/latest/userguide/reference_limits.html>

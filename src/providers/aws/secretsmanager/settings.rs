@@ -15,7 +15,7 @@ use crate::sdk::config::secret_validators;
 use crate::sdk::config::validators::validate_host_with_optional_port;
 use crate::sdk::config::values::arn::Arn;
 use crate::sdk::config::values::secret::SecretText;
-use kernel::model::{EffectKind, HumanDuration, Touch};
+use model::{EffectKind, HumanDuration, Touch};
 
 /// `secretsmanager.put` changes values in a secret, by writing a new version of it. Done when the version `AWSCURRENT`
 /// reads back with the new values. If it has them already, nothing is written.

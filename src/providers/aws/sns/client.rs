@@ -11,7 +11,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::validate_aws_region;
 use crate::sdk::config::values::arn::region_from_arn;
 use crate::sdk::failure::Failure;
-use kernel::model::Readiness;
+use model::Readiness;
 
 /// The operation name used in error messages.
 pub const OPERATION: &str = "sns Publish";

@@ -12,7 +12,7 @@ use crate::aws::sns::client::Message;
 use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::Clients;
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, ReadyContext, TryAction};
-use kernel::model::{Applied, Finding, Observed, Verified};
+use model::{Applied, Finding, Observed, Verified};
 
 /// Publishes a message to a topic. Delivered at least once: after an unknown outcome it is
 /// published again.

@@ -11,7 +11,7 @@ use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::validate_not_empty;
 use crate::sdk::config::values::arn::Arn;
-use kernel::model::{EffectKind, HumanDuration, Repeat, Touch};
+use model::{EffectKind, HumanDuration, Repeat, Touch};
 
 /// `sns.publish` publishes a message to an SNS topic. Done when SNS has accepted the message. It is delivered at least
 /// once.

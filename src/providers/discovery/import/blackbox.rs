@@ -18,7 +18,7 @@ use crate::sdk::config::text_file;
 use crate::sdk::failure::one_line;
 use crate::sdk::prober::ProbeClients;
 use crate::sdk::sanitize::redact::redact;
-use kernel::model::HumanDuration;
+use model::HumanDuration;
 
 /// A module without a timeout has that of the scrape, whose default this is.
 const DEFAULT_TIMEOUT: HumanDuration = HumanDuration::secs(10);

@@ -9,7 +9,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::config::sources::Layers;
 use crate::sdk::prober::{ProbeClients, ProbeContext};
 use crate::sdk::sanitize::redact::{is_secret_key, redact};
-use kernel::model::HumanDuration;
+use model::HumanDuration;
 
 /// A translated check.
 #[derive(Debug)]

@@ -14,7 +14,7 @@ use crate::discovery::MAX_RESOURCES;
 use crate::discovery::draft::Draft;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::prober::ProbeClients;
-use kernel::model::HumanDuration;
+use model::HumanDuration;
 
 /// Route 53 allows four seconds to connect and two for the status.
 const HTTP_TIMEOUT: HumanDuration = HumanDuration::secs(6);

@@ -7,7 +7,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use crate::sdk::probe::tests::*;
-use kernel::model::ProbeFacts;
+use model::ProbeFacts;
 
 /// A plugin script in its own temporary directory.
 struct Plugin {
@@ -229,7 +229,7 @@ async fn status_of_a_process_is_running_stopped_or_unknown() {
             marker: format!("probe/status-{code}"),
         };
         let observation = run_attempt(&probe, LONG_TIMEOUT).await;
-        assert_eq!(observation.facts().map(|facts| facts.has(kernel::model::Symptom::Stopped)), is_stopped);
+        assert_eq!(observation.facts().map(|facts| facts.has(model::Symptom::Stopped)), is_stopped);
         assert_eq!(observation.health(), if is_stopped.is_some() { Health::Up } else { Health::Unknown });
     }
 }

@@ -4,7 +4,7 @@ use jiff::fmt::rfc2822::DateTimeParser;
 
 use crate::http::transport::parser::{leading_number, list_items};
 use crate::sdk::prober::classify::ProbeError;
-use kernel::model::{CauseKind, HumanDuration};
+use model::{CauseKind, HumanDuration};
 
 /// Seconds by which `Age` may exceed the lifetime. Caches round it, and several in a row add up their delays.
 const TOLERANCE_SECONDS: u64 = 10;

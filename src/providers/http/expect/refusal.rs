@@ -3,7 +3,7 @@
 use crate::http::transport::response::Response;
 use crate::sdk::net::http_body::contains;
 use crate::sdk::prober::classify::{CLIENT_CERTIFICATE_REMEDY, ProbeError};
-use kernel::model::CauseKind;
+use model::CauseKind;
 
 /// The headers with which Cloudflare, AWS WAF and Vercel mark a challenge or a block. AWS WAF's challenge has status 202.
 /// <https://developers.cloudflare.com/cloudflare-challenges/challenge-types/challenge-pages/detect-response>

@@ -9,7 +9,7 @@ use super::parser::{Progress, list_items};
 use super::response::{MAX_BODY_BYTES, Response};
 use crate::sdk::net::http_body::strip_byte_order_mark;
 use crate::sdk::prober::classify::ProbeError;
-use kernel::model::CauseKind;
+use model::CauseKind;
 
 /// Maximum number of codings that are applied on top of each other.
 const MAX_CODINGS: usize = 3;

@@ -19,7 +19,7 @@ use super::response::{BodySource, Response};
 use crate::sdk::prober::classify::{ProbeError, classify_io};
 use crate::sdk::prober::distance;
 use crate::sdk::prober::tls::{blame_missing_certificate, negotiate, server_name};
-use kernel::model::CauseKind;
+use model::CauseKind;
 
 /// The size of one read. The buffer is on the stack, so a request that waits holds no memory.
 const READ_BYTES: usize = 16 << 10;

@@ -15,7 +15,7 @@ use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::dial::classify_race;
 use crate::sdk::prober::resolver::NameResolver;
 use crate::sdk::prober::stage::{Stage, in_stage, record_connection};
-use kernel::model::CauseKind;
+use model::CauseKind;
 
 /// Opens connections.
 pub(crate) struct Connector {

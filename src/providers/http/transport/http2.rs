@@ -14,7 +14,7 @@ use super::request::RequestParts;
 use super::response::{BodySource, MAX_BODY_BYTES, Response};
 use crate::sdk::prober::classify::{ProbeError, classify_chain_or};
 use crate::sdk::prober::tls::blame_missing_certificate;
-use kernel::model::CauseKind;
+use model::CauseKind;
 
 /// Maximum size of the headers of a response.
 const MAX_HEADER_BYTES: u32 = 256 << 10;

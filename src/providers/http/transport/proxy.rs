@@ -14,7 +14,7 @@ use crate::sdk::config::{IpFamily, SecretText};
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::tls::TlsOptions;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext, read_secret};
-use kernel::model::CauseKind;
+use model::CauseKind;
 
 /// A configured proxy.
 pub(crate) struct Proxy {

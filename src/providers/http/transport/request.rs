@@ -13,7 +13,7 @@ use url::{Position, Url};
 use crate::sdk::config::SecretText;
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::{ProbeBuildError, read_secret};
-use kernel::model::CauseKind;
+use model::CauseKind;
 
 /// The server that a connection goes to.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

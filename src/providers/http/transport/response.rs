@@ -2,7 +2,7 @@
 
 use super::parser::{BodyDecoder, Framing, Head, ParseError, Progress, header_fields};
 use crate::sdk::prober::classify::ProbeError;
-use kernel::model::CauseKind;
+use model::CauseKind;
 
 /// Maximum number of body bytes that are read and matched.
 pub(crate) const MAX_BODY_BYTES: usize = 1 << 20;

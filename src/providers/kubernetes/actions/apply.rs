@@ -23,7 +23,7 @@ use crate::kubernetes::api::object::{ObjectRef, abbreviate_list, resource};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, as_verified, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// Maximum number of objects that are compared concurrently.
 const MAX_CONCURRENT_DIFFS: usize = 8;

@@ -16,7 +16,7 @@ use crate::kubernetes::api::object::{ObjectRef, abbreviate_list, resource, value
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, as_verified, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::traits::{Action, ActionContext, ActionResult, ParameterError, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// Marks nodes as unschedulable.
 pub struct Cordon {

@@ -15,7 +15,7 @@ use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::failure::one_line;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ParameterError, TryAction};
-use kernel::model::{Applied, Observed, Outputs, Verified};
+use model::{Applied, Observed, Outputs, Verified};
 
 /// Maximum length of the name prefix. A Job's name becomes a pod label, which is limited to 63 characters.
 const MAX_PREFIX_CHARS: usize = 50;

@@ -12,7 +12,7 @@ use crate::kubernetes::pods::{is_expected_to_serve, is_ready, list_pods, pod_pro
 use crate::kubernetes::{KubernetesEndpointsReady, KubernetesPodsReady};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::traits::ParameterError;
-use kernel::model::Verified;
+use model::Verified;
 
 /// Waits until every pod is Running and Ready.
 pub struct PodsReady {

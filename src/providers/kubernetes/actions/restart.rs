@@ -18,7 +18,7 @@ use crate::kubernetes::{KubernetesRolloutRestart, KubernetesRolloutStatus};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// The Deployments that a step applies to.
 enum DeploymentSelection {

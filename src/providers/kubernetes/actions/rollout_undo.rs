@@ -17,7 +17,7 @@ use crate::kubernetes::rollout::{Rollout, paused_failure, rollout_status};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, as_verified, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// The Deployment annotation that records which step rolled it back: `RUN/STEP`. The previous revision changes with
 /// each rollback, so there is no other way to detect one.

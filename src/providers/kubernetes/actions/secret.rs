@@ -19,7 +19,7 @@ use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind, Redactor};
 use crate::sdk::config::values::secret::SecretText;
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// Writes keys of a Secret. It cannot be undone, because the previous values must not be written to the journal.
 pub struct WriteSecret {

@@ -16,7 +16,7 @@ use crate::kubernetes::rollout::{Rollout, paused_failure, rollout_status};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, as_verified, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// Sets and removes environment variables of one container, and waits for the resulting rollout. It cannot be undone,
 /// because the previous values may be secret and must not be written to the journal.

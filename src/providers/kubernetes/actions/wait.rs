@@ -14,7 +14,7 @@ use crate::kubernetes::api::read_only::ClusterCheck;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::failure::one_line;
 use crate::sdk::traits::ParameterError;
-use kernel::model::Verified;
+use model::Verified;
 
 /// The kinds that need no `api_version`: group, version, kind, plural.
 const BUILTIN_KINDS: [[&str; 4]; 15] = [

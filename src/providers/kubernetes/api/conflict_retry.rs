@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::cluster::Cluster;
 use crate::sdk::traits::partial;
 use crate::sdk::traits::{Action, ActionContext, Denied, ReadyContext};
-use kernel::model::{Applied, Finding, Observed, Verified};
+use model::{Applied, Finding, Observed, Verified};
 
 /// Maximum number of write attempts in one call.
 const MAX_ATTEMPTS: u32 = 4;

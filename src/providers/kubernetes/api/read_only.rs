@@ -8,7 +8,7 @@ use super::cluster::Cluster;
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only};
 use crate::sdk::clients::Failure;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// A condition in a cluster that a read-only action waits for.
 pub(crate) trait ClusterCheck: Send + Sync {

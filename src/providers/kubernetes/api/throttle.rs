@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use crate::sdk::traits::{Action, ActionContext, AnyAction, Denied, ReadyContext};
-use kernel::model::{Applied, Finding, Observed, Verified};
+use model::{Applied, Finding, Observed, Verified};
 
 /// A retry needs this much time before the deadline. A write that is cut off would have an unknown outcome.
 const MIN_TIME_LEFT: Duration = Duration::from_secs(1);

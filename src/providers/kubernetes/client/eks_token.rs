@@ -11,7 +11,7 @@ use kube::config::ExecConfig;
 
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::config::values::arn::region_from_name;
-use kernel::model::AwsRole;
+use model::AwsRole;
 
 /// EKS accepts a token for 15 minutes, but not beyond the expiry of the credentials that signed it.
 const TOKEN_REFRESH_INTERVAL: Duration = Duration::from_secs(4 * 60);

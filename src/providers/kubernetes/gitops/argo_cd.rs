@@ -12,7 +12,7 @@ use super::drift::{Drift, SKIP_RECONCILE, covers, group_and_kind, matches_whole}
 use crate::kubernetes::api::cluster::Cluster;
 use crate::kubernetes::api::object::{ObjectRef, items, resource, value_at};
 use crate::kubernetes::pods::controller;
-use kernel::model::{Aspect, Finding};
+use model::{Aspect, Finding};
 
 /// Predicts what an Application does when this field of the object's `spec` differs from Git.
 pub(crate) fn drift(application: &DynamicObject, object: &DynamicObject, field: &str) -> Drift {

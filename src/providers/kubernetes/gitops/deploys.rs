@@ -15,7 +15,7 @@ use crate::kubernetes::api::object::{ObjectRef, value_at};
 use crate::sdk::clients::Clients;
 use crate::sdk::config::KubernetesCluster;
 use crate::sdk::readiness::{COMPARED, acceptable_finding};
-use kernel::model::{Aspect, Finding};
+use model::{Aspect, Finding};
 
 /// A workload in one region. The size of a CronJob is 1, or 0 while it is suspended.
 struct Workload {

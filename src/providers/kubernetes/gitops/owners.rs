@@ -6,7 +6,7 @@ use kube::api::DynamicObject;
 
 use crate::kubernetes::api::object::ObjectRef;
 use crate::sdk::readiness::{NOT_PROVED, OUTLASTS_DEPLOY, SERVICE_RULE};
-use kernel::model::{Aspect, Finding};
+use model::{Aspect, Finding};
 
 /// A tool that writes what Git says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

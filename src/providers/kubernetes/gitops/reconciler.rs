@@ -19,7 +19,7 @@ use crate::kubernetes::pods::controller;
 use crate::kubernetes::settings::Controller;
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::readiness::{OUTLASTS_DEPLOY, SERVICE_RULE, acceptable_finding};
-use kernel::model::{Aspect, Finding};
+use model::{Aspect, Finding};
 
 pub(crate) async fn fetch_reconciler(
     cluster: &Cluster,

@@ -18,7 +18,7 @@ use crate::kubernetes::pods::controller;
 use crate::sdk::action::autoscaler::{Autoscaler, AutoscalerState, Bounds};
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::traits::{ActionContext, Denied};
-use kernel::model::{Aspect, Finding};
+use model::{Aspect, Finding};
 
 /// The annotation that saves an autoscaler's original limits.
 pub(crate) const LIMITS_ANNOTATION: &str = "failoverd/limits";

@@ -24,7 +24,7 @@ use crate::sdk::action::autoscaler::release::OwnerMinimum;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::traits::{Action, ActionContext, ActionResult, AnyAction, Denied, ReadyContext};
-use kernel::model::{Applied, Aspect, Finding, Observed, Readiness, Verified};
+use model::{Applied, Aspect, Finding, Observed, Readiness, Verified};
 
 const PAUSED_REPLICAS: &str = "autoscaling.keda.sh/paused-replicas";
 /// The failure code used when it cannot be determined whether KEDA is installed.

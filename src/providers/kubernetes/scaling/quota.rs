@@ -11,7 +11,7 @@ use super::quantity::json_quantity;
 use crate::kubernetes::api::cluster::{Cluster, MAX_LISTED_OBJECTS};
 use crate::kubernetes::api::object::{ObjectRef, deployments, resource, value_at};
 use crate::sdk::clients::{Failure, FailureKind};
-use kernel::model::{Aspect, Finding, Readiness};
+use model::{Aspect, Finding, Readiness};
 
 /// Checks whether `additional` pods of the workload fit.
 pub(super) async fn check_capacity(

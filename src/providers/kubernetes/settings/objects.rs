@@ -12,7 +12,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::{validate_exactly_one, validate_file};
 use crate::sdk::config::values::secret::SecretText;
 use crate::{Output, Parameters};
-use kernel::model::{EffectKind, HumanDuration, Touch};
+use model::{EffectKind, HumanDuration, Touch};
 
 in_cluster! {
     /// `kubernetes.secret` writes keys of a Secret. If the Secret does not exist, it is created. Done when the keys

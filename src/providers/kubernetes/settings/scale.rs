@@ -12,7 +12,7 @@ use crate::sdk::action::requirements::{RequiredPermissions, Requirement, Verb};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::{validate_exactly_one, validate_file};
-use kernel::model::{EffectKind, HumanDuration, Touch};
+use model::{EffectKind, HumanDuration, Touch};
 
 in_cluster! {
     /// `kubernetes.scale` scales a Deployment, a StatefulSet or an Argo Rollout. Done when its controller has seen the

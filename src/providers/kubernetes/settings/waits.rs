@@ -11,7 +11,7 @@ use crate::sdk::action::requirements::{RequiredPermissions, Requirement, Verb};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::{validate_at_least_one, validate_exactly_one, validate_file};
-use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
+use model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
 
 in_cluster! {
     /// `kubernetes.wait` waits until an object has a condition, or a field of it has a value. It changes nothing. If

@@ -11,7 +11,7 @@ use crate::sdk::config::KubernetesCluster;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::{validate_at_least_one, validate_exactly_one, validate_file};
-use kernel::model::{EffectKind, HumanDuration, Touch};
+use model::{EffectKind, HumanDuration, Touch};
 
 fn yes() -> bool {
     true

@@ -10,7 +10,7 @@ use crate::mysql::server::state::State;
 use crate::mysql::settings::MysqlCatchUp;
 use crate::sdk::action::phases::refuse_read_only;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// The time in which a replica that is close reaches its source's position.
 const MAX_LAG: Duration = Duration::from_millis(500);

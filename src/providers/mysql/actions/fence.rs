@@ -14,7 +14,7 @@ use crate::sdk::failure::Failure;
 use crate::sdk::readiness::database::{Question, ask};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Finding, Observed, Verified};
+use model::{Applied, Finding, Observed, Verified};
 
 const PERSISTED_QUERY: &str = "SELECT 1 FROM performance_schema.persisted_variables \
     WHERE VARIABLE_NAME = 'super_read_only' AND VARIABLE_VALUE = 'ON'";

@@ -23,7 +23,7 @@ use crate::sdk::readiness::database::{Question, ask};
 use crate::sdk::readiness::description::Comparison;
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+use model::{Applied, Aspect, Finding, Observed, Verified};
 
 /// The time for which a lift waits for the other server, which may be gone.
 const REPLICA_PATIENCE: Duration = Duration::from_secs(2);

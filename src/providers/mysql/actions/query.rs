@@ -9,7 +9,7 @@ use crate::sdk::action::phases::refuse_read_only;
 use crate::sdk::failure::{Failure, one_line};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+use model::{Applied, Aspect, Finding, Observed, Verified};
 
 /// Checks a condition, or makes a change.
 pub(crate) struct Query(pub(crate) MysqlQuery);

@@ -30,7 +30,7 @@ use crate::sdk::rejoin::receipt::{self, Proof};
 use crate::sdk::rejoin::room;
 use crate::sdk::rejoin::steps::replace;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Aspect, Finding, Observed, Outputs, Verified};
+use model::{Applied, Aspect, Finding, Observed, Outputs, Verified};
 
 const UNIT: &str = "transactions";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -13,7 +13,7 @@ use crate::sdk::action::phases::refuse_read_only;
 use crate::sdk::readiness::database::Question;
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+use model::{Applied, Aspect, Finding, Observed, Verified};
 
 /// Polls until a server accepts a write.
 pub(crate) struct VerifyWrite(pub(crate) MysqlVerifyWrite);

@@ -11,7 +11,7 @@ use crate::sdk::failure::{Failure, FailureKind};
 use crate::sdk::prober::classify::{ProbeError, classify_io};
 use crate::sdk::prober::dial::classify_connect;
 use crate::sdk::traits::ActionError;
-use kernel::model::CauseKind;
+use model::CauseKind;
 
 /// A failed connection or statement.
 #[derive(Debug, thiserror::Error)]

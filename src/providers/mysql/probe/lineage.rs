@@ -6,7 +6,7 @@ use super::divergence::Divergence;
 use super::primaries::Server;
 use crate::mysql::client::{Flavor, Session};
 use crate::mysql::server::state::State;
-use kernel::model::{ProbeFacts, Role, Symptom};
+use model::{ProbeFacts, Role, Symptom};
 
 /// The lineage of one probed server.
 #[derive(Default)]

@@ -14,7 +14,7 @@ use crate::sdk::hex::sha256_prefix;
 use crate::sdk::host::private_file;
 use crate::sdk::rejoin::receipt::Receipt;
 use crate::sdk::traits::{ActionContext, ActionResult};
-use kernel::model::RunId;
+use model::RunId;
 
 const CREATE_TABLE: &str = "CREATE DATABASE IF NOT EXISTS failoverd; CREATE TABLE IF NOT EXISTS failoverd.saved_copies \
     (id CHAR(32) PRIMARY KEY, record MEDIUMTEXT CHARACTER SET utf8mb4 NOT NULL) ENGINE = InnoDB";

@@ -6,7 +6,7 @@
 use crate::mysql::client::error::ClientError;
 use crate::mysql::client::{Flavor, Session};
 use crate::sdk::traits::{ActionContext, ActionResult};
-use kernel::model::Epoch;
+use model::Epoch;
 
 /// The query of [`read`]. It fails on a server that was never promoted.
 pub(crate) const QUERY: &str = "SELECT epoch FROM failoverd.epoch";

@@ -4,7 +4,7 @@
 use crate::mysql::client::{Flavor, Session};
 use crate::sdk::failure::Failure;
 use crate::sdk::readiness::finding_from_failure;
-use kernel::model::{Aspect, Finding};
+use model::{Aspect, Finding};
 
 /// A purpose that needs privileges.
 #[derive(Clone, Copy, Debug)]

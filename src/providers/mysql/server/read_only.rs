@@ -10,7 +10,7 @@ use crate::mysql::client::row::Row;
 use crate::mysql::client::{Flavor, Session};
 use crate::sdk::failure::{Failure, WriteFailure};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
-use kernel::model::{Role, Verified};
+use model::{Role, Verified};
 
 /// The time that running writes get to finish before their sessions are ended.
 const GRACE: Duration = Duration::from_millis(400);

@@ -5,7 +5,7 @@ use super::gtid::Gtids;
 use crate::mysql::client::error::ClientError;
 use crate::mysql::client::row::Row;
 use crate::mysql::client::{Flavor, Session};
-use kernel::model::Role;
+use model::Role;
 
 /// `gtid_owned` has the transactions that a replica may have received while their commit still waits for it.
 const MYSQL_QUERY: &str =

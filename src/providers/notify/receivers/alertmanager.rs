@@ -18,7 +18,7 @@ use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::{SecretText, secret_validators};
 use crate::sdk::traits::AnyNotifier;
-use kernel::model::{AlertCause, AlertLabels, AlertStatus, Audience, Importance, Notice, WallTime};
+use model::{AlertCause, AlertLabels, AlertStatus, Audience, Importance, Notice, WallTime};
 
 /// Prometheus Alertmanager (API v2).
 ///

@@ -32,7 +32,7 @@ use crate::sdk::net::tls::{TrustStore, VerifyMode, authority_files};
 use crate::sdk::prober::tls::server_name;
 use crate::sdk::sync::lock;
 use crate::sdk::traits::AnyNotifier;
-use kernel::model::{Audience, Importance, Notice, NoticeKind};
+use model::{Audience, Importance, Notice, NoticeKind};
 
 /// Email, sent through an SMTP server.
 ///

@@ -21,7 +21,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::{validate_aws_region, validate_not_empty};
 use crate::sdk::config::values::arn::Arn;
 use crate::sdk::traits::AnyNotifier;
-use kernel::model::{Audience, Notice};
+use model::{Audience, Notice};
 
 /// Keeps an entry below 256 KB.
 const MAX_BODY_CHARS: usize = 30_000;

@@ -10,7 +10,7 @@ use crate::sdk::config::SecretText;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::traits::AnyNotifier;
-use kernel::model::Audience;
+use model::Audience;
 
 pub(crate) const DEFAULT_API_URL: &str = "https://api.atlassian.com/jsm/ops/integration";
 

@@ -17,7 +17,7 @@ use crate::sdk::config::SecretText;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::traits::AnyNotifier;
-use kernel::model::{AlertStatus, Audience, Notice, NoticeKind};
+use model::{AlertStatus, Audience, Notice, NoticeKind};
 
 /// Opsgenie (Alert API).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]

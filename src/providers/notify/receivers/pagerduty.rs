@@ -16,7 +16,7 @@ use crate::sdk::config::SecretText;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::traits::AnyNotifier;
-use kernel::model::{AlertStatus, Audience, Notice};
+use model::{AlertStatus, Audience, Notice};
 
 /// A PagerDuty service (Events API v2).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]

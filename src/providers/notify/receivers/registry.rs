@@ -14,7 +14,7 @@ use crate::sdk::clients::Clients;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::traits::AnyNotifier;
-use kernel::model::Audience;
+use model::Audience;
 
 /// Declares the receiver type with its common fields and one optional field per kind.
 macro_rules! receivers {
@@ -130,7 +130,7 @@ receivers! {
 
 impl NotifyRoute {
     /// Returns the AWS identity of the receiver, or `None` for the daemon's own.
-    pub fn role(&self) -> Option<kernel::model::AwsRole> {
+    pub fn role(&self) -> Option<model::AwsRole> {
         crate::sdk::config::values::aws_identity::from_keys([&self.role_arn, &self.external_id, &self.profile])
     }
 

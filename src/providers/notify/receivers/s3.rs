@@ -21,7 +21,7 @@ use crate::sdk::config::validators::{validate_aws_region, validate_not_empty};
 use crate::sdk::features::MissingFeature;
 use crate::sdk::hex;
 use crate::sdk::traits::AnyNotifier;
-use kernel::model::{Audience, Notice};
+use model::{Audience, Notice};
 
 /// An S3 bucket that stores each notification as a JSON object. It is meant for `[audit]` and notifies nobody.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -128,7 +128,7 @@ impl Bucket {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kernel::model::NoticeKind;
+    use model::NoticeKind;
 
     #[test]
     fn key_has_timestamp_and_content_hash() {

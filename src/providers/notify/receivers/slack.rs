@@ -21,7 +21,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::sanitize::escape::slack as escape;
 use crate::sdk::sync::lock;
 use crate::sdk::traits::{AnyNotifier, Threads};
-use kernel::model::{AlertStatus, Audience, IncidentId, Notice, NoticeKind};
+use model::{AlertStatus, Audience, IncidentId, Notice, NoticeKind};
 
 /// A Slack channel. Set `token` and `channel` for one thread per incident, or `webhook` for single messages.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -19,7 +19,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::config::values::arn::Arn;
 use crate::sdk::traits::AnyNotifier;
 use crate::{Requirements, aws};
-use kernel::model::{Audience, Notice};
+use model::{Audience, Notice};
 
 /// An Amazon SNS topic.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]

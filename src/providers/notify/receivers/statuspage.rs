@@ -19,7 +19,7 @@ use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::validate_not_empty;
 use crate::sdk::traits::AnyNotifier;
-use kernel::model::{Audience, Notice, NoticeKind, Stage};
+use model::{Audience, Notice, NoticeKind, Stage};
 
 /// A public status page (Statuspage API). Customers read it, so it shows only these texts and the message templates for
 /// its audience.

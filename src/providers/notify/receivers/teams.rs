@@ -16,7 +16,7 @@ use crate::sdk::config::SecretText;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::traits::AnyNotifier;
-use kernel::model::{Audience, Importance, Notice};
+use model::{Audience, Importance, Notice};
 
 /// Teams accepts but then drops messages above 28 KB, measured in UTF-16.
 const MAX_CARD_BYTES: usize = 12_000;

@@ -20,7 +20,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::config::{SecretText, secret_validators};
 use crate::sdk::hex;
 use crate::sdk::traits::AnyNotifier;
-use kernel::model::{Audience, Notice};
+use model::{Audience, Notice};
 
 /// A webhook. It receives each notification as JSON in a POST request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::renderer::Renderer;
 use crate::sdk::traits::{AnyNotifier, Notifier, SendError, Threads};
-use kernel::model::{Notice, NoticeKind};
+use model::{Notice, NoticeKind};
 
 /// Renders each notice for an audience and removes the fields that the audience must not see.
 pub(crate) struct TemplatedNotifier {

@@ -9,8 +9,8 @@ use minijinja::Environment;
 use serde_json::{Value, json};
 
 use crate::notify::{AudienceTemplates, Templates};
-use kernel::model::template::render_template;
-use kernel::model::{Audience, HumanDuration, Notice, NoticeKind, Stage, WallTime};
+use model::template::render_template;
+use model::{Audience, HumanDuration, Notice, NoticeKind, Stage, WallTime};
 
 /// The variables available to every template.
 const PUBLIC_VARIABLES: [&str; 8] =
@@ -184,7 +184,7 @@ fn validate_with_variables(template: &str, audience: Audience, allowed: &[&str])
 fn sample_notice() -> Notice {
     Notice {
         kind: NoticeKind::IncidentOpened,
-        importance: kernel::model::Importance::Page,
+        importance: model::Importance::Page,
         at: WallTime(0),
         scenario: None,
         severity: None,
@@ -251,14 +251,14 @@ fn format_minute(time: WallTime) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kernel::model::Situation;
+    use model::Situation;
 
     fn notice(kind: NoticeKind) -> Notice {
         Notice {
             kind,
             at: WallTime(1_785_381_164_000),
             scenario: Some("regional-outage".into()),
-            severity: Some(kernel::model::Severity("P0".into())),
+            severity: Some(model::Severity("P0".into())),
             incident: Some("INC-1".into()),
             subject: "P0 regional-outage: db.internal is down".into(),
             body: "first failed check of db.internal".into(),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use kernel::model::{Audience, NoticeKind};
+use model::{Audience, NoticeKind};
 
 /// Message templates for each audience. If a template is missing, the built-in text is used.
 ///

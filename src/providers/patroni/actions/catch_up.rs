@@ -13,7 +13,7 @@ use crate::postgres::reprotect::catch_up::wait_for_standby;
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 const REPLAY_QUERY: &str = "SELECT system_identifier::text, (pg_last_wal_replay_lsn() - '0/0'::pg_lsn)::text, \
     (redo_lsn - '0/0'::pg_lsn)::text, extract(epoch FROM pg_last_xact_replay_timestamp())::text \

@@ -17,7 +17,7 @@ use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::readiness::database::{Question, ask};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Finding, Observed, Verified};
+use model::{Applied, Finding, Observed, Verified};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const PREPARATION_TIMEOUT: Duration = Duration::from_secs(5);

@@ -17,7 +17,7 @@ use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::readiness::database::{Question, ask};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+use model::{Applied, Aspect, Finding, Observed, Verified};
 
 const PAUSED: &str = "the cluster is paused, so Patroni would promote no member; run `patronictl resume`";
 

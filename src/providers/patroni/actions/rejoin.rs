@@ -29,7 +29,7 @@ use crate::sdk::rejoin::receipt::{Proof, Receipt};
 use crate::sdk::rejoin::room;
 use crate::sdk::rejoin::steps::{Comparison, OldData, preserve};
 use crate::sdk::traits::{ActionContext, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+use model::{Applied, Aspect, Finding, Observed, Verified};
 
 /// The WAL that there should be room for: four segments of the default size.
 const USUAL_WAL_BYTES: u64 = 64 << 20;

@@ -18,7 +18,7 @@ use crate::sdk::config::SecretText;
 use crate::sdk::readiness::database::{Question, ask};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{Action, ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Finding, Observed, Verified};
+use model::{Applied, Finding, Observed, Verified};
 
 /// The SQLSTATE of a write in a read-only transaction.
 const READ_ONLY_SQL_TRANSACTION: &str = "25006";

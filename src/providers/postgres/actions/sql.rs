@@ -12,8 +12,8 @@ use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only, 
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::failure::WriteFailure;
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
-use kernel::model::execution::reference::format_value;
-use kernel::model::{Applied, Observed, Verified, sql_literal};
+use model::execution::reference::format_value;
+use model::{Applied, Observed, Verified, sql_literal};
 
 /// Extra time to wait beyond the statement timeout, so that the server's own timeout error arrives first.
 const RESPONSE_GRACE: Duration = Duration::from_secs(2);

@@ -13,7 +13,7 @@ use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only};
 use crate::sdk::clients::Failure;
 use crate::sdk::config::SecretText;
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// Time after which the test commit counts as hanging.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -53,7 +53,7 @@ pub(crate) async fn prove_writable(
             session.cancel(COMMIT_TIMEOUT).await;
             let evidence = format!(
                 "not in recovery, but a commit did not end within {}: {}",
-                kernel::model::HumanDuration(COMMIT_TIMEOUT),
+                model::HumanDuration(COMMIT_TIMEOUT),
                 diagnose_hang(context, endpoint).await
             );
             return Ok(Verified::NotYet { evidence });

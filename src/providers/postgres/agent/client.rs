@@ -20,7 +20,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::config::{SecretText, text_file};
 use crate::sdk::failure::{Failure, FailureKind, find_cause, format_error_chain};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
-use kernel::model::Epoch;
+use model::Epoch;
 
 /// A `failoverd agent`. The daemon authenticates with the certificate of `[vantage_tls]`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]

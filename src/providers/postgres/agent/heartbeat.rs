@@ -18,7 +18,7 @@ use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::{distance, observation_with_facts};
 use crate::sdk::sync::lock;
 use crate::sdk::traits::Prober;
-use kernel::model::{CauseKind, ProbeFacts, ProbeObservation};
+use model::{CauseKind, ProbeFacts, ProbeObservation};
 
 /// Other services take the answer to a heartbeat that was sent less than this long ago.
 const SHARED_FOR: Duration = Duration::from_millis(500);

@@ -15,7 +15,7 @@ use crate::sdk::probe::causes::{CONNECTION, LOCAL, down, unknown};
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
 use crate::sdk::traits::AnyProbe;
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, HumanDuration};
+use model::{CauseKind, HumanDuration};
 
 const SIGN_OFF_ATTEMPTS: u32 = 10;
 const SIGN_OFF_INTERVAL: Duration = Duration::from_secs(2);

@@ -14,7 +14,7 @@ use super::tools::{Tools, arguments};
 use crate::postgres::client::dump::{Dump, DumpFormat, Unpacked, unpack};
 use crate::sdk::action::phases::run_blocking;
 use crate::sdk::clients::Failure;
-use kernel::model::HumanDuration;
+use model::HumanDuration;
 
 /// The last comment that `pg_dump` writes.
 pub(super) const TRAILER: &str = "-- PostgreSQL database dump complete";

@@ -10,7 +10,7 @@ use crate::postgres::PostgresCompareCounts;
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only, run_blocking, single_output};
 use crate::sdk::clients::Failure;
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
-use kernel::model::{Applied, Observed, Verified, parse_time};
+use model::{Applied, Observed, Verified, parse_time};
 
 /// Timeout for counting all tables, which scans each of them completely.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(300);

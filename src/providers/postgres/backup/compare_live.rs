@@ -14,7 +14,7 @@ use crate::sdk::action::phases::{call_deadline, refuse_read_only, single_output}
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::config::SecretText;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// The time for exact counts, smallest tables first. The rest is estimated: the service may be down meanwhile.
 const COUNT_TIME: Duration = Duration::from_secs(3);

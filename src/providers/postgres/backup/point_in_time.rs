@@ -36,7 +36,7 @@ use crate::sdk::failure::one_line;
 use crate::sdk::retention::TAKEN;
 use crate::sdk::traits::{ActionContext, ActionResult, AnyAction, ParameterError, TryAction};
 use crate::{Parameters, Requirements};
-use kernel::model::{Applied, Observed, Syntax, Verified, parse_time};
+use model::{Applied, Observed, Syntax, Verified, parse_time};
 
 const MARKER: &str = "failoverd.recovery";
 const TABLESPACES: &str = "pg_tblspc";

@@ -10,7 +10,7 @@ use crate::postgres::quote::{quote_identifier, quote_literal};
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
 use crate::sdk::clients::Failure;
 use crate::sdk::traits::{ActionContext, ActionResult};
-use kernel::model::{Observed, Outputs, Verified};
+use model::{Observed, Outputs, Verified};
 
 /// The relations of users, as `c`, with their schemas, as `n`.
 pub(super) const USER_RELATIONS: &str = "pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \

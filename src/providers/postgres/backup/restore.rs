@@ -25,8 +25,8 @@ use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, run
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::retention::{FILE, TAKEN};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ParameterError, ReadyContext, TryAction};
-use kernel::model::execution::step::DISPOSABLE;
-use kernel::model::{Applied, Finding, Observed, Verified};
+use model::execution::step::DISPOSABLE;
+use model::{Applied, Finding, Observed, Verified};
 
 /// Restores a dump.
 pub(crate) struct Restore {

@@ -15,7 +15,7 @@ use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::config::SecretText;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, TryAction};
-use kernel::model::{Applied, Observed, Outputs, Verified};
+use model::{Applied, Observed, Outputs, Verified};
 
 /// Tells databases apart, also on a physical copy of a server, which has its system identifier.
 const IDENTITY_QUERY: &str = "SELECT extract(epoch FROM pg_postmaster_start_time()) || current_database()";

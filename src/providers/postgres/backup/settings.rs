@@ -19,7 +19,7 @@ use crate::sdk::config::validators::{validate_nonzero, validate_not_empty};
 use crate::sdk::config::values::secret::SecretText;
 use crate::sdk::retention::{KEPT, TAKEN};
 use crate::{Output, Parameters};
-use kernel::model::{EffectKind, HumanDuration, ResourceKind, Syntax, Touch, parse_time};
+use model::{EffectKind, HumanDuration, ResourceKind, Syntax, Touch, parse_time};
 
 /// `postgres.dump` writes a dump in the custom format to a directory on this machine. Done when the dump has been read
 /// to its end and has the data of a table. A fenced former primary is refused, and so is a standby that has stalled.

@@ -19,7 +19,7 @@ use crate::sdk::clients::verified_backups::VerifiedBackups;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::retention::{Backups, KEPT, keep_backup};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Aspect, Finding, HumanDuration, Observed, Verified};
+use model::{Applied, Aspect, Finding, HumanDuration, Observed, Verified};
 
 /// Takes a dump.
 pub(crate) struct TakeDump {

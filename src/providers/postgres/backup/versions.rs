@@ -4,7 +4,7 @@
 use super::tools::{Tools, arguments};
 use crate::postgres::client::Session;
 use crate::sdk::clients::Failure;
-use kernel::model::{Aspect, Finding, Readiness};
+use model::{Aspect, Finding, Readiness};
 
 /// From this version on, a restore begins with `SET transaction_timeout`, which older servers reject.
 const WITH_TRANSACTION_TIMEOUT: u64 = 17;

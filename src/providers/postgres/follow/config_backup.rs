@@ -171,7 +171,7 @@ mod tests {
 
     use super::*;
     use crate::sdk::traits::{Authority, Denied};
-    use kernel::model::Epoch;
+    use model::Epoch;
 
     struct Fixed(Result<(), Denied>);
 

@@ -29,7 +29,7 @@ use crate::postgres::replication::synchronous::StandbyNames;
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// Maximum time that an observation waits for the standby to reach the position that the new primary had at its start.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);

@@ -8,7 +8,7 @@ use tokio_postgres::error::DbError;
 
 use crate::postgres::client::is_credentials_error;
 use crate::sdk::prober::classify::{ProbeError, classify_chain};
-use kernel::model::CauseKind;
+use model::CauseKind;
 
 /// The phase in which the error occurred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

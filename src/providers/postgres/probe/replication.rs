@@ -15,7 +15,7 @@ use crate::postgres::replication::wal_senders::WalSenderCache;
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::replay_meter::ReplayMeter;
 use crate::sdk::sync::lock;
-use kernel::model::{CauseKind, ProbeFacts, Role, Symptom};
+use model::{CauseKind, ProbeFacts, Role, Symptom};
 
 /// Two queries find any role. The others are for a server that changes meanwhile.
 const MAX_QUERIES: usize = 4;

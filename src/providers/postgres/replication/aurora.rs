@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use kernel::model::Lag;
+use model::Lag;
 
 /// Selects the RPO lag of the secondary that is furthest behind, plus the age of that measurement, in milliseconds. The
 /// primary's row has -1. The result is null if there is no secondary, or if a secondary has no measurement.

@@ -8,7 +8,7 @@ use crate::sdk::clients::Failure;
 use crate::sdk::failure::one_line;
 use crate::sdk::readiness::description::Comparison;
 use crate::sdk::readiness::{ARCHIVING, OTHER_STANDBYS, acceptable_finding};
-use kernel::model::{Aspect, Finding};
+use model::{Aspect, Finding};
 
 const ARCHIVES: &str = "SELECT (current_setting('archive_mode') <> 'off' AND EXISTS (SELECT FROM pg_settings \
     WHERE name IN ('archive_command', 'archive_library') AND setting !~ '^((/usr)?/bin/true|true|:|cd [.])?$'))::text";

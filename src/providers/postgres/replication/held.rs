@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::postgres::client::Session;
 use crate::postgres::quote::quote_literal;
 use crate::sdk::clients::{Failure, FailureKind};
-use kernel::model::{ProbeFacts, Role, Symptom};
+use model::{ProbeFacts, Role, Symptom};
 
 /// The content of the agent's `standby.signal`. That of a real standby is empty.
 pub(crate) const GUARD_TEXT: &str =

@@ -9,7 +9,7 @@ use crate::sdk::clients::Failure;
 use crate::sdk::failure::one_line;
 use crate::sdk::readiness::acceptable_finding;
 use crate::sdk::readiness::database::{Answer, DatabaseCheck, Question};
-use kernel::model::{Aspect, Finding};
+use model::{Aspect, Finding};
 
 // Each query selects a problem with its remedy, or no row.
 const PROMOTABLE: &str = "SELECT 'its transactions would stay read-only, because default_transaction_read_only is on \

@@ -1,7 +1,7 @@
 //! Parses timeline history, and detects a replay that ended early.
 //! <https://www.postgresql.org/docs/current/continuous-archiving.html#BACKUP-TIMELINES>
 
-use kernel::model::Fork;
+use model::Fork;
 
 /// The default size of a WAL page.
 pub(crate) const WAL_PAGE_BYTES: u64 = 8192;

@@ -7,7 +7,7 @@ use std::sync::{Mutex, PoisonError};
 
 use serde::Deserialize;
 
-use kernel::model::Follower;
+use model::Follower;
 
 /// A row of `pg_stat_replication`.
 #[derive(Deserialize)]

@@ -15,7 +15,7 @@ use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::readiness::database::Question;
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+use model::{Applied, Aspect, Finding, Observed, Verified};
 
 /// Time allowed for the agent's status. The agent waits up to a second for its server.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(1500);

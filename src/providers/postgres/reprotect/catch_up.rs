@@ -13,7 +13,7 @@ use crate::postgres::replication::synchronous::StandbyNames;
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only};
 use crate::sdk::clients::Failure;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// The time in which a standby that is close reaches its primary's position.
 const MAX_LAG: Duration = Duration::from_millis(500);

@@ -23,7 +23,7 @@ use crate::sdk::readiness::{ACCEPT_AS, ARCHIVING, SYSTEMD_UNIT, finding_from_fai
 use crate::sdk::rejoin::receipt::{self, Proof, Receipt};
 use crate::sdk::rejoin::room;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Aspect, Finding, Observed, Readiness, Verified};
+use model::{Applied, Aspect, Finding, Observed, Readiness, Verified};
 
 /// Time allowed for asking the server whether it has a manager. It may hang.
 const MANAGER_TIMEOUT: Duration = Duration::from_secs(3);

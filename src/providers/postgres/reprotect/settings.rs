@@ -17,7 +17,7 @@ use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path;
 use crate::sdk::rejoin::receipt::Receipt;
 use crate::{Output, Parameters};
-use kernel::model::{EffectKind, HumanDuration, ResourceKind, Touch};
+use model::{EffectKind, HumanDuration, ResourceKind, Touch};
 
 /// `postgres.catch_up` waits for a standby. Done when it has replayed, within half a second, the position that the
 /// primary just had. After `postgres.fence`, it then has every commit, also those with `synchronous_commit = off`.

@@ -16,7 +16,7 @@ use crate::sdk::action::phases::{
 use crate::sdk::clients::{Failure, Redactor};
 use crate::sdk::config::SecretText;
 use crate::sdk::traits::{Action, ActionContext, ActionError, ActionResult, ParameterError, ReadyContext, TryAction};
-use kernel::model::{Applied, Finding, Observed, Readiness, Verified};
+use model::{Applied, Finding, Observed, Readiness, Verified};
 
 /// Maximum length of a reply in the evidence, in characters.
 const MAX_REPLY_CHARS: usize = 120;

@@ -7,7 +7,7 @@ use crate::redis::client::{connect, query};
 use crate::sdk::action::phases::{WRITE_TIMEOUT, call_deadline};
 use crate::sdk::config::SecretText;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// Closes the connections of a server's clients, other than replicas and subscribers.
 /// <https://redis.io/docs/latest/commands/client-kill/>

@@ -13,7 +13,7 @@ use crate::redis::{FlushScope, RedisFlush, epoch};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, as_verified, call_deadline};
 use crate::sdk::clients::Failure;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// TTL of the flush marker, in seconds: longer than any run.
 const MARKER_TTL_SECS: u32 = 24 * 60 * 60;

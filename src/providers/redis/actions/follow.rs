@@ -14,7 +14,7 @@ use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::Failure;
 use crate::sdk::config::SecretText;
 use crate::sdk::traits::{Action, ActionContext, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Finding, Observed, Verified};
+use model::{Applied, Finding, Observed, Verified};
 
 /// Makes a server a replica.
 pub(crate) struct Follow {

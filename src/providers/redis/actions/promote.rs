@@ -18,7 +18,7 @@ use crate::sdk::config::SecretText;
 use crate::sdk::readiness::database::ask;
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+use model::{Applied, Aspect, Finding, Observed, Verified};
 
 /// Makes a replica a master. Do not use it on a server managed by Sentinel or Redis Cluster, which would undo it.
 /// <https://redis.io/docs/latest/commands/replicaof/>

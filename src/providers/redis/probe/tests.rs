@@ -2,7 +2,7 @@ use serde_json::json;
 
 use super::{check_cluster, parse_replication};
 use crate::sdk::probe::tests::*;
-use kernel::model::{Lag, Role};
+use model::{Lag, Role};
 
 #[test]
 fn cluster_serves_only_with_a_master_for_each_slot() {

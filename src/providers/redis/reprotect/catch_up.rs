@@ -9,7 +9,7 @@ use super::settings::RedisCatchUp;
 use crate::redis::client::resume;
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only};
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// The time in which a replica that is close reaches its master's position.
 const MAX_LAG: Duration = Duration::from_millis(500);

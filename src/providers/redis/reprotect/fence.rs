@@ -16,7 +16,7 @@ use crate::redis::{epoch, permissions, write_block};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::readiness::database::Question;
 use crate::sdk::traits::{Action, ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Finding, Observed, Verified};
+use model::{Applied, Finding, Observed, Verified};
 
 /// Makes a master, or a writable replica, refuse writes.
 pub(crate) struct Fence(pub(crate) RedisFence);

@@ -33,7 +33,7 @@ use crate::sdk::rejoin::receipt::{Proof, Receipt};
 use crate::sdk::rejoin::room;
 use crate::sdk::rejoin::steps::{Comparison, OldData, Replacement, preserve, replace};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Finding, Observed, Verified};
+use model::{Applied, Finding, Observed, Verified};
 
 /// A longer tail of the stream is not held in memory; a snapshot is saved instead.
 const MAX_TAIL_BYTES: u64 = 32 << 20;

@@ -15,7 +15,7 @@ use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path;
 use crate::sdk::rejoin::receipt::Receipt;
 use crate::{Output, Parameters};
-use kernel::model::{EffectKind, HumanDuration, ResourceKind, Touch};
+use model::{EffectKind, HumanDuration, ResourceKind, Touch};
 
 const URL_SCHEMES: &[&str] = &["redis", "rediss"];
 

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use super::view::{View, sentinel_command};
 use crate::redis::client::{connect, query};
 use crate::sdk::config::SecretText;
-use kernel::model::Announcement;
+use model::Announcement;
 
 /// Returns the announcement with the highest configuration epoch, if it names the server with this run ID.
 pub(super) async fn fetch(

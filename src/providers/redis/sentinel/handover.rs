@@ -20,7 +20,7 @@ use crate::sdk::config::SecretText;
 use crate::sdk::readiness::database::{Question, ask};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Finding, Observed, Verified};
+use model::{Applied, Finding, Observed, Verified};
 
 /// The time within which every sentinel has seen that a server is a replica: each reads `INFO` every 10 s. One that has
 /// seen only a master, before and after a promotion, takes it for a stray one and has its new writes erased.

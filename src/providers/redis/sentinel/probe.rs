@@ -18,7 +18,7 @@ use crate::sdk::prober::{ProbeBuildError, ProbeContext, distance};
 use crate::sdk::sync::lock;
 use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, HumanDuration, ProbeFacts, ProbeObservation, Role, Symptom};
+use model::{CauseKind, HumanDuration, ProbeFacts, ProbeObservation, Role, Symptom};
 
 /// See [`SentinelProbe`].
 struct Servers {

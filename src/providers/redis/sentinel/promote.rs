@@ -24,7 +24,7 @@ use crate::sdk::failure::WriteFailure;
 use crate::sdk::readiness::database::{Question, ask};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+use model::{Applied, Aspect, Finding, Observed, Verified};
 
 /// The time that one attempt waits for Sentinel, which reads a replica's state only every 10 s.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(40);

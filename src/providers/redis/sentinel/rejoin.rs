@@ -17,7 +17,7 @@ use crate::sdk::config::SecretText;
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::rejoin::receipt::{self, Proof};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Finding, Observed, Outputs, Verified};
+use model::{Applied, Finding, Observed, Outputs, Verified};
 
 /// Makes the servers of a region replicas without losing their writes.
 pub(super) struct Rejoin {

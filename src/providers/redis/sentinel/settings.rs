@@ -15,7 +15,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::config::{SecretText, secret_validators};
 use crate::sdk::rejoin::receipt::Receipt;
 use crate::{Output, Parameters};
-use kernel::model::{EffectKind, HumanDuration, ResourceKind, Touch};
+use model::{EffectKind, HumanDuration, ResourceKind, Touch};
 
 /// Checks the Redis or Valkey servers of one region, and reports the master among them, or else the replica that is
 /// furthest ahead. The region is down if no server is up, or if its master is down and Sentinel has not replaced it.

@@ -2,8 +2,8 @@ use serde_json::json;
 
 use super::*;
 use crate::registry::touches;
-use kernel::model::ActionSpec;
-use kernel::model::{EffectKind, Parameter, Repeat};
+use model::ActionSpec;
+use model::{EffectKind, Parameter, Repeat};
 
 fn action(value: serde_json::Value) -> ActionConfig {
     serde_json::from_value(value).unwrap()
@@ -244,7 +244,7 @@ fn unresolved_parameter_touches_all_allowed_values() {
     *spec.params.pointer_mut("/rds/stop/instance").unwrap() = json!({ "param": "which" });
     let parameter = |one_of: Vec<serde_json::Value>, value| Parameter {
         name: "which".into(),
-        kind: kernel::model::ParameterKind::Text,
+        kind: model::ParameterKind::Text,
         one_of,
         description: String::new(),
         value,

@@ -27,7 +27,7 @@ use crate::sdk::traits::{
     ActionContext, ActionResult, AnyAction, AnyNotifier, AnyProbe, Notifier, ParameterError, Prober, TryAction,
 };
 use crate::{CauseRow, Parameters, ProbeParameters, Requirements};
-use kernel::model::{
+use model::{
     Applied, Audience, CauseKind, EffectKind, HumanDuration, Notice, Observed, ProbeObservation, Readiness, Touch,
     Verified,
 };

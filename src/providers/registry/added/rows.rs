@@ -20,7 +20,7 @@ use crate::sdk::part::ParseError;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
 use crate::sdk::traits::{AnyNotifier, AnyProbe};
 use crate::{CauseRow, Kind, Output, ProbeParameters, Requirements};
-use kernel::model::{Audience, HumanDuration};
+use model::{Audience, HumanDuration};
 
 pub(crate) struct Rows {
     pub(crate) actions: Vec<ActionRow>,

@@ -5,7 +5,7 @@ use crate::registry::StepAction;
 use crate::registry::actions::{KINDS, find_kind};
 use crate::registry::examples;
 use crate::sdk::config::Limits;
-use kernel::model::{EffectKind, Repeat};
+use model::{EffectKind, Repeat};
 
 fn spec(kind: &str, params: Value) -> ActionSpec {
     let (family, verb) = kind.split_once('.').expect("family.verb");
@@ -16,7 +16,7 @@ fn spec(kind: &str, params: Value) -> ActionSpec {
         target: String::new(),
         service: None,
         region: None,
-        estimate: kernel::model::HumanDuration::secs(1),
+        estimate: model::HumanDuration::secs(1),
         messages: Vec::new(),
         syntax: std::collections::BTreeMap::new(),
         makes: false,

@@ -7,7 +7,7 @@ use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::traits::{AnyAction, ParameterError};
 use crate::{Parameters, Requirements};
-use kernel::model::Syntax;
+use model::Syntax;
 
 /// The parameters of an action in `registry::added`.
 pub(crate) trait AddedAction: Send + Sync {

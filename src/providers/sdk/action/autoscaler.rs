@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::phases::{WRITE_TIMEOUT, call_deadline};
 use crate::sdk::failure::{Failure, FailureKind, WriteFailure};
 use crate::sdk::traits::{Action, ActionContext, AnyAction, Denied, ReadyContext, partial};
-use kernel::model::{Applied, Aspect, Finding, Observed, Readiness, Verified};
+use model::{Applied, Aspect, Finding, Observed, Readiness, Verified};
 
 /// The AWS tag that holds the note.
 pub const LIMITS_TAG: &str = "failoverd:limits";

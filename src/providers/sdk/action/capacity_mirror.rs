@@ -18,7 +18,7 @@ use crate::sdk::hex;
 use crate::sdk::host::private_file;
 use crate::sdk::traits::{Action, ActionContext, AnyAction, Denied, ParameterError, ReadyContext};
 
-use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+use model::{Applied, Aspect, Finding, Observed, Verified};
 
 /// Timeout for reading, during a run, a region that was never measured.
 const FALLBACK_READ_TIMEOUT: Duration = Duration::from_secs(3);

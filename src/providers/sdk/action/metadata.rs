@@ -9,9 +9,9 @@ macro_rules! metadata {
             }
         )+
     };
-    (@result effect) => { kernel::model::EffectKind };
-    (@result estimate) => { kernel::model::HumanDuration };
-    (@result repeat) => { kernel::model::Repeat };
+    (@result effect) => { model::EffectKind };
+    (@result estimate) => { model::HumanDuration };
+    (@result repeat) => { model::Repeat };
     (@result outputs) => { &'static [$crate::Output] };
     (@result messages) => { &'static [&'static str] };
     (@result $flag:ident) => { bool };

@@ -1,7 +1,7 @@
 //! References to Kubernetes objects, as used in the permissions and touches of any service.
 
 use crate::sdk::config::KubernetesCluster;
-use kernel::model::{ResourceKind, Touch, UNRESOLVED};
+use model::{ResourceKind, Touch, UNRESOLVED};
 
 /// The API resource of a Kubernetes kind.
 pub struct ResourceType {

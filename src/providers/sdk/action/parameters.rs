@@ -7,7 +7,7 @@ use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::values::arn::Partition;
 use crate::sdk::config::{Secret, SecretText};
-use kernel::model::{EffectKind, HumanDuration, Repeat, Syntax, Touch};
+use model::{EffectKind, HumanDuration, Repeat, Syntax, Touch};
 
 /// Metadata derived from an action's parameters, without making any call.
 pub trait Parameters {

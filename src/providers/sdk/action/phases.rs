@@ -6,7 +6,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::sdk::failure::Failure;
 use crate::sdk::traits::ActionContext;
-use kernel::model::{Applied, HumanDuration, Observed, Outputs, Verified};
+use model::{Applied, HumanDuration, Observed, Outputs, Verified};
 
 /// Timeout of a read.
 pub const READ_TIMEOUT: Duration = Duration::from_secs(10);

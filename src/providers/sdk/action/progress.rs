@@ -4,8 +4,8 @@ use std::cell::RefCell;
 use std::time::{Duration, Instant};
 
 use crate::sdk::traits::ActionContext;
-use kernel::model::Verified;
-use kernel::model::time_format::format_span;
+use model::Verified;
+use model::time_format::format_span;
 
 tokio::task_local! {
     static REPORTER: Reporter;

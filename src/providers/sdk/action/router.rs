@@ -9,7 +9,7 @@ use crate::sdk::clients::Clients;
 use crate::sdk::clients::api_read::ApiRead;
 use crate::sdk::prober::ProbeContext;
 use crate::sdk::traits::{ActionContext, ActionResult, AnyProbe, ParameterError};
-use kernel::model::{Applied, HumanDuration};
+use model::{Applied, HumanDuration};
 
 /// The TTL that is assumed if a step names none. New records get it by default.
 pub(crate) const ASSUMED_TTL: Duration = Duration::from_secs(60);
@@ -54,8 +54,8 @@ pub(crate) fn ttl_or_assumed(ttl: Option<HumanDuration>) -> Duration {
 /// Declares within `impl Parameters` that the action moves traffic. The parameters must then implement [`Router`].
 macro_rules! moves_traffic {
     () => {
-        fn effect(&self) -> kernel::model::EffectKind {
-            kernel::model::EffectKind::Route
+        fn effect(&self) -> model::EffectKind {
+            model::EffectKind::Route
         }
 
         fn router(&self) -> Option<&dyn $crate::sdk::action::router::Router> {

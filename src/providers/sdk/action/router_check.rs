@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::router::Rewrite;
 use crate::sdk::traits::{ActionContext, ActionResult, AnyAction, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// Makes a write that changes no routing. For a router without a conditional write, a fresh read counts.
 pub(crate) struct RouterCheck {

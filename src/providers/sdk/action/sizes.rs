@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::count::{Autoscaled, Like};
 use super::family::ActionVerb;
 use crate::sdk::part::{Change, PartStep, Purpose, Stage};
-use kernel::model::execution::sizing::LOAD_PARAMETER;
+use model::execution::sizing::LOAD_PARAMETER;
 
 /// The size of a standby region, unless the part gives one. With none running, the region's health is unknown.
 const DEFAULT_STANDBY_SIZE: u32 = 1;

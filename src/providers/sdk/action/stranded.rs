@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::parameters::Output;
 use super::phases::sanitize_output;
-use kernel::model::Outputs;
+use model::Outputs;
 
 /// The writes that only a rejoining server had, and where they were saved.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,7 +5,7 @@ use std::path::{Component, Path};
 use crate::sdk::action::parameters::display_url;
 use crate::sdk::config::values::secret::SecretText;
 use crate::sdk::sanitize::redact::redact;
-use kernel::model::{ResourceKind, Touch};
+use model::{ResourceKind, Touch};
 
 /// Returns the touch of a file, or of a directory with all its content.
 pub fn file(path: &Path) -> Touch {

@@ -165,7 +165,7 @@ mod tests {
     use futures::FutureExt;
 
     use super::*;
-    use kernel::model::Urgency;
+    use model::Urgency;
 
     #[tokio::test]
     async fn only_runs_get_more_than_a_members_part() {

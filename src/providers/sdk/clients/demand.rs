@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use kernel::model::Urgency;
+use model::Urgency;
 
 tokio::task_local! {
     static DEMAND: Demand;

@@ -24,7 +24,7 @@ use self::reader::{Batching, Reader};
 use crate::sdk::config::Limits;
 use crate::sdk::host::jobs::Jobs;
 use crate::sdk::sync::lock;
-use kernel::model::AwsRole;
+use model::AwsRole;
 
 pub use super::failure::{Failure, FailureKind};
 pub use super::net::CONNECT_TIMEOUT;
@@ -202,7 +202,7 @@ impl Clients {
 
     /// Sets the backups that no step may delete, each by its time and the name of its file.
     #[doc(hidden)]
-    pub fn set_verified_backups(&self, backups: Vec<(kernel::model::WallTime, Option<String>)>) {
+    pub fn set_verified_backups(&self, backups: Vec<(model::WallTime, Option<String>)>) {
         super::sync::lock(&self.shared.verified_backups).0 = backups;
     }
 

@@ -93,7 +93,7 @@ mod tests {
     use governor::clock::FakeRelativeClock;
 
     use super::*;
-    use kernel::model::{Urgency, WallTime};
+    use model::{Urgency, WallTime};
 
     /// The limiter uses a fake clock, so a stalled machine grants no extra slot.
     #[tokio::test]

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use kernel::model::WallTime;
+use model::WallTime;
 
 /// The newest backup that a passed drill of each plan has restored: its time, and the name of its file if it has one.
 #[derive(Clone, Debug, Default)]

@@ -6,7 +6,7 @@ use super::diagnostics::report::Report;
 use super::path::Path;
 use super::values::secret::SecretText;
 use super::{secret_validators, validators};
-use kernel::model::HumanDuration;
+use model::HumanDuration;
 
 /// Validates fields of the table at one path, in the order of the calls.
 pub struct Fields<'r, 'a> {

@@ -8,7 +8,7 @@ use crate::sdk::config::diagnostics::suggest;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::trust;
 use crate::sdk::config::trust::FilePurpose;
-use kernel::model::HumanDuration;
+use model::HumanDuration;
 
 /// Reports an error if the duration is zero.
 pub fn validate_nonzero(report: &mut Report<'_>, path: &Path, duration: Option<HumanDuration>) {

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use kernel::model::{CauseKind, Meaning};
+use model::{CauseKind, Meaning};
 
 /// A cause that a probe kind can report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use crate::sdk::prober::epoch_cache::{CachedEpoch, USUAL_MAX_AGE};
 use crate::sdk::sync::lock;
-use kernel::model::{Epoch, ProbeObservation};
+use model::{Epoch, ProbeObservation};
 
 /// Caches the epoch, so that a fast probe neither floods the manager nor always waits for it.
 #[derive(Default)]

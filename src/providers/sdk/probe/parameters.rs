@@ -6,7 +6,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
 use crate::sdk::traits::AnyProbe;
 use crate::{CauseRow, Requirements};
-use kernel::model::HumanDuration;
+use model::HumanDuration;
 
 /// The parameters of a kind of probe. Implement it next to the probe, so that the file of the parameters does not import
 /// the probe.

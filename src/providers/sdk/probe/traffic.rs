@@ -9,7 +9,7 @@ use crate::sdk::net::dns;
 use crate::sdk::prober::ProbeContext;
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::traits::{AnyProbe, Prober};
-use kernel::model::{CauseKind, Epoch, Observed, ProbeFacts, ProbeObservation, Role};
+use model::{CauseKind, Epoch, Observed, ProbeFacts, ProbeObservation, Role};
 
 /// Maximum number of a record's targets that a probe reports.
 const MAX_REPORTED_TARGETS: usize = 4;

@@ -9,7 +9,7 @@ use futures::future::join_all;
 
 use super::classify::ProbeError;
 use super::distance;
-use kernel::model::{Cause, CauseKind, HumanDuration, ProbeObservation};
+use model::{Cause, CauseKind, HumanDuration, ProbeObservation};
 
 /// The percentage of the attempt's timeout that each address gets, so that a hung address cannot prevent a result for
 /// the others.
@@ -67,7 +67,7 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kernel::model::Health;
+    use model::Health;
 
     fn addresses() -> [SocketAddr; 3] {
         [1, 2, 3].map(|last| SocketAddr::from(([127, 0, 0, last], 80)))

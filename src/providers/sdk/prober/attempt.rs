@@ -8,7 +8,7 @@ use futures::FutureExt;
 use super::distance::{self, Allowance};
 use crate::sdk::prober::stage::StageTracker;
 use crate::sdk::traits::AnyProbe;
-use kernel::model::{CauseKind, Health, ProbeFacts, ProbeObservation, Symptom};
+use model::{CauseKind, Health, ProbeFacts, ProbeObservation, Symptom};
 
 /// Runs one attempt with a timeout. A timeout is Down (`timeout`), unless the probe was waiting for a local dependency
 /// ([`stage`](crate::sdk::prober::stage)). A panic is Unknown (`local_resource`).

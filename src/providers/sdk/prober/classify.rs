@@ -17,7 +17,7 @@ use h2::Reason;
 use rustix::io::Errno;
 use rustls::AlertDescription as Alert;
 
-use kernel::model::{CauseKind, ProbeObservation};
+use model::{CauseKind, ProbeObservation};
 
 /// The detail of a cause in which the server rejects the probe's client certificate, or its lack of one.
 pub(crate) const CLIENT_CERTIFICATE_REMEDY: &str =

@@ -200,7 +200,7 @@ mod tests {
         assert!(cache.take().is_none());
 
         assert!(attempt(&cache, true));
-        let error = ProbeError::target(kernel::model::CauseKind::QueryFailed, "out of memory");
+        let error = ProbeError::target(model::CauseKind::QueryFailed, "out of memory");
         assert!(cache.finish::<()>(cache.take().unwrap(), Err(error)).is_err());
         assert!(attempt(&cache, false), "it connects afresh");
         assert!(cache.take().is_some(), "an answer is no sign of a firewall");

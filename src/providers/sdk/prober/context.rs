@@ -32,7 +32,7 @@ impl ProbeClients {
 
     /// Returns clients that call AWS as `role`, or as the daemon itself if it is `None`.
     #[must_use]
-    pub fn acting_as(&self, role: Option<&kernel::model::AwsRole>) -> Self {
+    pub fn acting_as(&self, role: Option<&model::AwsRole>) -> Self {
         match role {
             Some(_) => self.clone().with_apis(Arc::new(self.apis.acting_as(role))),
             None => self.clone(),

@@ -9,7 +9,7 @@ use super::classify::{ProbeError, classify_io};
 use super::resolver::NameResolver;
 use super::stage::{Stage, in_stage};
 use crate::sdk::net::dial::race;
-use kernel::model::CauseKind;
+use model::CauseKind;
 
 /// Connects to the first address of `host:port` that accepts.
 ///

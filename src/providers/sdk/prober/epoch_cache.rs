@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use kernel::model::{Epoch, ProbeFacts, Role};
+use model::{Epoch, ProbeFacts, Role};
 
 /// The age up to which an epoch that is cheap to read counts.
 pub(crate) const USUAL_MAX_AGE: Duration = Duration::from_secs(2);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::classify::ProbeError;
-use kernel::model::{Cause, CauseKind, HumanDuration, ProbeFacts, ProbeObservation, Role};
+use model::{Cause, CauseKind, HumanDuration, ProbeFacts, ProbeObservation, Role};
 
 /// Checks that the server has the expected role. Passes if no role is expected or the actual role is unknown.
 pub fn check_role(expected: Option<Role>, actual: Option<Role>) -> Result<(), ProbeError> {

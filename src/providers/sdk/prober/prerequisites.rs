@@ -6,7 +6,7 @@ use super::classify::ProbeError;
 use super::stage::{Stage, in_stage};
 use crate::sdk::clients::{Api, Clients, LimitedApi};
 use crate::sdk::config::{SecretText, ServerName};
-use kernel::model::CauseKind;
+use model::CauseKind;
 
 /// Waits for the rate limit that plans and probes share. A timeout is never attributed to the target.
 pub async fn wait_for_rate_limit(clients: &Clients, api: Api, deadline: Instant) -> Result<(), ProbeError> {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kernel::model::ProbeName;
+use model::ProbeName;
 
 /// The scheduler's side of a [`RecheckTrigger`].
 pub(crate) trait RecheckQueue: Send + Sync {

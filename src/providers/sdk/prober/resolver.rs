@@ -11,7 +11,7 @@ use super::stage::{Stage, in_stage};
 use crate::sdk::config::IpFamily;
 use crate::sdk::net::dns_transport::DnsTransport;
 use crate::sdk::net::resolver::{ResolveError, Resolver, parse_address};
-use kernel::model::CauseKind;
+use model::CauseKind;
 
 /// Resolves names for all probes. Cheap to share.
 pub struct NameResolver(pub(crate) Arc<Resolver>);

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::classify::ProbeError;
 use super::distance;
-use kernel::model::{CauseKind, HumanDuration};
+use model::{CauseKind, HumanDuration};
 
 /// The operation that an attempt is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

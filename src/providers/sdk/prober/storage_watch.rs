@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use crate::sdk::sync::lock;
-use kernel::model::{ProbeFacts, Role, Symptom};
+use model::{ProbeFacts, Role, Symptom};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 

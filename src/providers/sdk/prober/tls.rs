@@ -19,7 +19,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::config::secret_validators::validate_secret_file;
 use crate::sdk::config::validators::{is_host, validate_file};
 use crate::sdk::net::tls::{ClientSettings, VerifyMode, detect_missing_certificate};
-use kernel::model::CauseKind;
+use model::CauseKind;
 
 /// The TLS settings of a probe. Each kind of probe has them under these keys.
 #[derive(Clone, Copy, Debug, Default)]

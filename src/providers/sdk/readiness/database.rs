@@ -3,7 +3,7 @@
 
 use crate::sdk::failure::Failure;
 use crate::sdk::readiness::acceptable_finding;
-use kernel::model::{Aspect, Finding};
+use model::{Aspect, Finding};
 
 /// The fact of a finding that names the question which it answers.
 const QUESTION: &str = "question";

@@ -10,7 +10,7 @@ use serde::Deserialize;
 
 use super::{AFFECTS, COMPARED, IN_ROLLOUT, NOT_COMPARED, acceptable_finding};
 use crate::sdk::failure::{Failure, one_line};
-use kernel::model::{Aspect, Finding};
+use model::{Aspect, Finding};
 
 /// The differences that one sentence lists.
 const MAX_LISTED: usize = 10;

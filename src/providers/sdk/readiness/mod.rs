@@ -15,7 +15,7 @@ use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
 use crate::sdk::action::router::ASSUMED_TTL;
 use crate::sdk::failure::{Failure, FailureKind};
 use crate::sdk::traits::ReadyContext;
-use kernel::model::{Aspect, Finding};
+use model::{Aspect, Finding};
 
 /// The fact of a finding that holds the name under which `readiness.accepts` accepts its problem.
 #[doc(hidden)]

@@ -14,7 +14,7 @@ use crate::sdk::failure::format_error_chain;
 use crate::sdk::net::CONNECT_TIMEOUT;
 use crate::sdk::net::resolver::{ResolveError, Resolver};
 use crate::sdk::net::tls::{TrustStore, VerifyMode, not_after};
-use kernel::model::{Aspect, Finding, HumanDuration};
+use model::{Aspect, Finding, HumanDuration};
 
 /// Shared, because loading the system's CA certificates is expensive.
 static TRUST_STORE: LazyLock<TrustStore> = LazyLock::new(TrustStore::default);

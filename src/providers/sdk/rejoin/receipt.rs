@@ -11,7 +11,7 @@ use crate::sdk::action::parameters::Output;
 use crate::sdk::action::phases::{READ_TIMEOUT, run_blocking, sanitize_output};
 use crate::sdk::action::stranded::StrandedWrites;
 use crate::sdk::failure::Failure;
-use kernel::model::Outputs;
+use model::Outputs;
 
 /// What was found when a saved copy was checked.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

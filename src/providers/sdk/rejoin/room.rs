@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use crate::sdk::action::phases::run_blocking;
 use crate::sdk::readiness::acceptable_finding;
-use kernel::model::{Aspect, Finding};
+use model::{Aspect, Finding};
 
 /// The space that must stay free, because the journal may be on the same disk.
 pub(crate) const RESERVE_BYTES: u64 = 256 << 20;

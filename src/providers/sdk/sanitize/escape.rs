@@ -1,8 +1,8 @@
 //! Escapes untrusted strings, with one function per output format.
 
-use kernel::model::text;
 use minijinja::value::Value;
 use minijinja::{AutoEscape, Error, Output, State, escape_formatter};
+use model::text;
 
 /// Escapes `text` for HTML content and attribute values.
 pub fn html(text: &str) -> String {

@@ -18,7 +18,7 @@ use super::redact::is_secret_key;
 use super::secret_set;
 use super::secret_set::SecretSet;
 use crate::sdk::net::database_url;
-use kernel::model::{Applied, Cause, Finding, Observed, ProbeObservation, Readiness, Verified};
+use model::{Applied, Cause, Finding, Observed, ProbeObservation, Readiness, Verified};
 
 /// Number of values retained per source. Responses to requests that used an earlier value may still arrive.
 const MAX_VALUES_PER_SOURCE: usize = 3;

@@ -12,7 +12,7 @@ use super::error::ActionError;
 use super::permit::Permit;
 use crate::sdk::config::SecretText;
 use crate::sdk::sync::lock;
-use kernel::model::{Applied, Blocker, Epoch, Finding, Observed, RunId, StepName, Verified};
+use model::{Applied, Blocker, Epoch, Finding, Observed, RunId, StepName, Verified};
 
 pub(super) const CANNOT_BE_UNDONE: &str = "this action cannot be undone";
 pub(super) const DEFAULT_VERIFY_INTERVAL: Duration = Duration::from_millis(250);

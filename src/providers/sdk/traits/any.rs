@@ -16,7 +16,7 @@ use super::authority::Denied;
 use super::notifier::{DEFAULT_DELIVERY_TIMEOUT, Notifier, SendError, Threads};
 use crate::sdk::net::resolver::with_last_good;
 use crate::sdk::sanitize::secrets::Scrub;
-use kernel::model::{Applied, Finding, Notice, Observed, ProbeObservation, Verified};
+use model::{Applied, Finding, Notice, Observed, ProbeObservation, Verified};
 
 impl Scrub for SendError {
     fn scrub(&mut self) {
@@ -49,7 +49,7 @@ fn scrub_boxed<'a, T: Scrub + Send + 'a>(future: BoxFuture<'a, T>) -> BoxFuture<
 pub trait AnyProbe: Send + Sync {
     /// Checks the endpoint once.
     #[cfg_attr(clippy, deprecated = "use `attempt_typed`")]
-    fn attempt(&self) -> BoxFuture<'_, kernel::model::Observation>;
+    fn attempt(&self) -> BoxFuture<'_, model::Observation>;
 
     /// See [`Prober::attempt`](super::Prober::attempt).
     #[doc(hidden)]

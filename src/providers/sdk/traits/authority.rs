@@ -1,7 +1,7 @@
 //! The check that a run may still change external systems (S3).
 
 use super::call_state::CallState;
-use kernel::model::Epoch;
+use model::Epoch;
 
 /// The reason that an external call is not allowed now.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

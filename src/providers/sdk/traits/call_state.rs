@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::kept::Kept;
 use crate::sdk::sync::lock;
-use kernel::model::Blocker;
+use model::Blocker;
 
 /// The part of an action's context that can grow. The results of an action hold only text, and the engine must not
 /// decide from a text that may quote a server.

@@ -4,7 +4,7 @@ use std::error::Error;
 
 use super::authority::Denied;
 use crate::sdk::failure::{Failure, FailureKind, WriteFailure};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// The reason that a phase of an action ended early.
 ///

@@ -1,6 +1,6 @@
 //! Durable storage: the journal's errors, and the trait of the outbox of notices.
 
-use kernel::model::{AlertKey, IncidentId, Notice};
+use model::{AlertKey, IncidentId, Notice};
 
 /// An error that makes the journal unusable.
 #[derive(Debug, thiserror::Error)]

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use crate::sdk::config::SecretText;
 use crate::sdk::sync::lock;
-use kernel::model::RunId;
+use model::RunId;
 
 /// Firewalls forget a connection that is idle for some minutes.
 const MAX_IDLE: Duration = Duration::from_secs(120);

@@ -4,7 +4,7 @@ use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kernel::model::{IncidentId, Notice};
+use model::{IncidentId, Notice};
 
 /// The default time limit of one delivery. It exceeds that of an HTTP request, so that the error names the cause.
 pub(crate) const DEFAULT_DELIVERY_TIMEOUT: Duration = Duration::from_secs(25);

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 
 use super::authority::Denied;
-use kernel::model::Applied;
+use model::Applied;
 
 tokio::task_local! {
     static HAS_WRITTEN: Cell<bool>;

@@ -7,7 +7,7 @@ use futures::TryFutureExt;
 use super::authority::{Authority, Denied};
 use super::partial;
 use crate::sdk::failure::{Failure, WriteFailure};
-use kernel::model::Epoch;
+use model::Epoch;
 
 /// Proof that the [`Authority`] has just allowed one change. Every function that changes an external system consumes
 /// one.

@@ -1,6 +1,6 @@
 //! The trait that probes implement.
 
-use kernel::model::ProbeObservation;
+use model::ProbeObservation;
 
 /// A repeated check of one endpoint.
 #[doc(hidden)]

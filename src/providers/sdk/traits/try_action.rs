@@ -10,7 +10,7 @@ use super::action::{Action, ActionContext, CANNOT_BE_UNDONE, DEFAULT_VERIFY_INTE
 use super::authority::Denied;
 use super::error::ActionError;
 use super::partial;
-use kernel::model::{Applied, Finding, Observed, Verified};
+use model::{Applied, Finding, Observed, Verified};
 
 /// The result of a phase of a [`TryAction`], or of a part of one.
 pub type ActionResult<T> = Result<T, ActionError>;

@@ -2,7 +2,8 @@ use std::sync::Arc;
 
 use super::*;
 use crate::detect::monitor::Monitor;
-use crate::model::{CauseKind, HumanDuration, Now, ProbeObservation, WallTime, fixtures};
+use crate::fixtures;
+use crate::model::{CauseKind, HumanDuration, Now, ProbeObservation, WallTime};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 

@@ -17,7 +17,7 @@ use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::readiness::database::{Answer, DatabaseCheck, Question, ask};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ParameterError, ReadyContext, TryAction};
-use kernel::model::{Applied, Finding, Observed, Verified};
+use model::{Applied, Finding, Observed, Verified};
 
 /// The time that a check waits for the primary, whose region may be lost.
 const PRIMARY_TIMEOUT: Duration = Duration::from_secs(2);

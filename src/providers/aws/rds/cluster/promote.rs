@@ -16,7 +16,7 @@ use crate::aws::rds::tags::{check_epoch, tag_epoch};
 use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::traits::{Action, ActionContext, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+use model::{Applied, Aspect, Finding, Observed, Verified};
 
 pub(crate) struct PromoteCluster {
     pub params: RdsPromoteCluster,

@@ -21,7 +21,7 @@ use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::config::values::arn::region_from_arn;
 use crate::sdk::failure::WriteFailure;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 pub(crate) struct RejoinCluster {
     pub params: RdsRejoinCluster,

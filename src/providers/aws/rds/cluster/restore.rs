@@ -23,7 +23,7 @@ use crate::aws::rds::tags::{creation_tags, has_step_tags};
 use crate::sdk::action::phases::{call_deadline, check_backup_age};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::traits::{Action, ActionContext, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Finding, HumanDuration, Observed, Verified};
+use model::{Applied, Finding, HumanDuration, Observed, Verified};
 
 /// Interval between checks that the restored cluster is available.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);

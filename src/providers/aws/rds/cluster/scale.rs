@@ -16,7 +16,7 @@ use crate::aws::rds::tags::check_epoch;
 use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 pub(crate) struct ScaleCluster {
     pub params: RdsScaleCluster,

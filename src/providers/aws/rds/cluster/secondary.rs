@@ -15,7 +15,7 @@ use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::config::values::arn::region_from_arn;
 use crate::sdk::readiness::description::Comparison;
 use crate::sdk::traits::{ActionContext, ActionResult};
-use kernel::model::{Aspect, Finding};
+use model::{Aspect, Finding};
 
 /// The time that is spent on the primary, so that a silent region leaves time for the rest.
 const TIMEOUT: Duration = Duration::from_secs(4);

@@ -17,7 +17,7 @@ use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::config::values::arn::{Partition, region_from_arn};
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// Creates a read replica. An existing replica with that name and source is accepted.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_CreateDBInstanceReadReplica.html>

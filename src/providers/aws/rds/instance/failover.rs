@@ -17,7 +17,7 @@ use crate::aws::rds::tags::{FAILOVER_TAG, add_tags, check_epoch, epoch_tag, new_
 use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// Maximum clock skew between this host and RDS. A failover that finished this shortly before the request counts as the
 /// requested one, since another would move the instance back to the failed zone.

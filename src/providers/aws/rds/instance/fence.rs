@@ -33,7 +33,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::failure::WriteFailure;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, AnyAction, ParameterError, TryAction};
 use crate::{Parameters, Requirements};
-use kernel::model::{Applied, Observed, Syntax, Verified};
+use model::{Applied, Observed, Syntax, Verified};
 
 /// The stages that the tag's first word records. The former security groups follow it.
 const ISOLATING: &str = "isolating";

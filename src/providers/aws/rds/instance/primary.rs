@@ -18,7 +18,7 @@ use crate::sdk::config::values::arn::region_from_arn;
 use crate::sdk::readiness::description::Comparison;
 use crate::sdk::readiness::{NOT_COMPARED, acceptable_finding};
 use crate::sdk::traits::ActionContext;
-use kernel::model::{Aspect, Finding};
+use model::{Aspect, Finding};
 
 /// The time that a promotion waits for a primary that was never read, and whose region may be lost.
 const FALLBACK_READ_TIMEOUT: Duration = Duration::from_secs(2);

@@ -22,7 +22,7 @@ use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::readiness::database::Question;
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+use model::{Applied, Aspect, Finding, Observed, Verified};
 
 /// Promotes a read replica to a standalone database.
 ///

@@ -39,7 +39,7 @@ use crate::sdk::hex;
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::rejoin::receipt::Receipt;
 use crate::sdk::traits::{ActionContext, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Aspect, Finding, Observed, Outputs, Verified};
+use model::{Applied, Aspect, Finding, Observed, Outputs, Verified};
 
 /// The time that the outputs wait for the list of proxies.
 const PROXY_TIMEOUT: Duration = Duration::from_secs(4);

@@ -23,7 +23,7 @@ use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::retention::TAKEN;
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, ReadyContext, TryAction};
-use kernel::model::{Applied, Aspect, Finding, HumanDuration, Observed, Verified};
+use model::{Applied, Aspect, Finding, HumanDuration, Observed, Verified};
 
 /// The kind of backup that an instance is restored from, with its parameters.
 #[derive(Clone)]

@@ -20,7 +20,7 @@ use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::failure::WriteFailure;
 use crate::sdk::retention::{Backups, KEPT, keep_backup};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 /// Takes a snapshot.
 pub(crate) struct Snapshot {

@@ -14,7 +14,7 @@ use crate::aws::rds::status::{Replication, is_same_instance, replication_source}
 use crate::sdk::action::phases::{call_deadline, refuse_read_only};
 use crate::sdk::clients::Clients;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use model::{Applied, Observed, Verified};
 
 pub(crate) struct WaitReplica {
     pub params: RdsWaitReplica,

@@ -19,7 +19,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::{validate_aws_region, validate_exactly_one};
 use crate::sdk::config::values::arn::Arn;
 use crate::{Output, Parameters};
-use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
+use model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
 
 /// `rds.promote_cluster` makes an Aurora cluster stand alone and accept writes. With `global_cluster`, it detaches a
 /// secondary cluster from that global database. Without it, it promotes a read-replica cluster. Done when the cluster

@@ -14,7 +14,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::validate_aws_region;
 use crate::sdk::config::values::arn::{Arn, region_from_arn};
 use crate::{Output, Parameters};
-use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
+use model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
 
 /// `rds.failover_cluster` makes another instance the writer of its DB cluster. Done when the cluster is `available`
 /// and `instance` is its writer. If RDS chooses, it is done when the writer has changed; the tag `failoverd:failover`

@@ -10,7 +10,7 @@ use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::values::arn::Arn;
 use crate::{Output, Parameters};
-use kernel::model::UNRESOLVED;
+use model::UNRESOLVED;
 
 /// The outputs of every action that results in a usable instance.
 pub(crate) const INSTANCE_OUTPUTS: [Output; 3] = [

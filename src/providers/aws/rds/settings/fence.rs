@@ -15,7 +15,7 @@ use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::validate_aws_region;
 use crate::sdk::config::values::arn::Arn;
-use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
+use model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
 
 /// The name of the security group that is used if the step names none.
 pub(crate) const DEFAULT_FENCE_GROUP: &str = "failoverd-fence";

@@ -16,7 +16,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::validate_aws_region;
 use crate::sdk::config::values::arn::{Arn, region_from_arn};
 use crate::{Output, Parameters};
-use kernel::model::{EffectKind, HumanDuration, Touch};
+use model::{EffectKind, HumanDuration, Touch};
 
 /// `rds.failover` fails over a Multi-AZ instance to its standby in another zone, by a reboot with failover. Done when
 /// the instance is `available` and its zone has changed, or RDS reports a completed failover since the step began.

@@ -12,7 +12,7 @@ use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::validate_aws_region;
 use crate::sdk::config::values::arn::Arn;
-use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
+use model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
 
 /// The start of a `replica_of` that also accepts a fenced primary.
 pub(crate) const FENCED_OR: &str = "fenced or ";

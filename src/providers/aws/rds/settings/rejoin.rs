@@ -16,7 +16,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::validate_aws_region;
 use crate::sdk::config::values::arn::Arn;
 use crate::{Output, Parameters};
-use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
+use model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
 
 /// The start of the names of the snapshots that Aurora takes of a lost primary, after `rds:`.
 pub(crate) const FAILOVER_SNAPSHOT: &str = "unplanned-global-failover-";

@@ -18,7 +18,7 @@ use crate::sdk::config::validators::{validate_aws_region, validate_nonzero};
 use crate::sdk::config::values::arn::Arn;
 use crate::sdk::retention::TAKEN;
 use crate::{Output, Parameters};
-use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED, parse_time};
+use model::{EffectKind, HumanDuration, Touch, UNRESOLVED, parse_time};
 
 /// How the restored instance is set up. If the source instance does not exist in this region, its settings cannot be
 /// inherited, and RDS uses its defaults.

@@ -13,7 +13,7 @@ use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::validate_aws_region;
 use crate::sdk::config::values::arn::Arn;
-use kernel::model::{EffectKind, HumanDuration, Touch};
+use model::{EffectKind, HumanDuration, Touch};
 
 /// `rds.scale_cluster` prepares an Aurora cluster for the load that it takes over. It gives `instances` their `class`,
 /// creates those that do not exist, and raises the serverless `capacity`. Done when the cluster and these instances

@@ -14,7 +14,7 @@ use crate::sdk::config::validators::{validate_aws_region, validate_nonzero};
 use crate::sdk::config::values::arn::Arn;
 use crate::sdk::retention::KEPT;
 use crate::{Output, Parameters};
-use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
+use model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
 
 /// `rds.snapshot` takes a manual snapshot of a DB instance, named `INSTANCE-backup-RUN-STEP`. Done when it is
 /// `available`. Undoing the step keeps it.

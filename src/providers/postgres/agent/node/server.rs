@@ -30,7 +30,7 @@ use crate::postgres::settings::PostgresFence;
 use crate::sdk::clients::Failure;
 use crate::sdk::host::private_file;
 use crate::sdk::traits::{ActionContext, ActionError, Authority, Denied, TryAction};
-use kernel::model::{Applied, Epoch, Verified};
+use model::{Applied, Epoch, Verified};
 
 /// The part of the log in which the reason for a failed start is looked for.
 const MAX_LOG_BYTES: u64 = 1 << 20;

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use crate::postgres::client::programs::Target;
 use crate::postgres::manager::{RoleChange, check_directory_unmanaged};
 use crate::sdk::config::SecretText;
-use kernel::model::HumanDuration;
+use model::HumanDuration;
 
 /// The daemon's heartbeats are half a second apart, and several must be missed before a self-fence.
 const MIN_SELF_FENCE: Duration = Duration::from_secs(2);

@@ -9,7 +9,7 @@ mod row;
 pub(crate) mod standby;
 
 use crate::sdk::prober::classify::ProbeError;
-use kernel::model::{CauseKind, ProbeFacts, Role};
+use model::{CauseKind, ProbeFacts, Role};
 
 /// Reads only the role, for servers that have no WAL positions.
 pub(crate) const ROLE_QUERY: &str = "SELECT pg_is_in_recovery()";

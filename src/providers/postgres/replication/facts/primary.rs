@@ -7,7 +7,7 @@ use crate::postgres::agent::protocol::PROBE_MARK;
 use crate::postgres::replication::synchronous::{FENCE_NAME, LEAVING, quorum_size};
 use crate::postgres::replication::timeline::{is_shortfall, parse_position};
 use crate::postgres::replication::wal_senders::{WalSender, WalSenderCache};
-use kernel::model::{ProbeFacts, Role};
+use model::{ProbeFacts, Role};
 
 /// A user without `pg_read_all_stats`, which is part of `pg_monitor`, gets a null state for each sender.
 const SENDER_STATES: &str =

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kernel::model::WallTime;
+use model::WallTime;
 
 /// The settings that a standby must not have lower than its primary.
 const LIMITS: [&str; 5] = [

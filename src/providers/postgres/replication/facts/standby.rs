@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::row::{Row, common_columns, limits, parse_snapshot, seconds, wall_time};
 use crate::postgres::replication::timeline::parse_position;
-use kernel::model::{Follower, Lag, ProbeFacts, Role};
+use model::{Follower, Lag, ProbeFacts, Role};
 
 /// Selects the name under which a standby streams. `conninfo` has the form `name=value`, without quotes. After a change
 /// of timeline it may be `primary_conninfo` as written instead, password included, so it stays on the server.

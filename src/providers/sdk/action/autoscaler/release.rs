@@ -8,7 +8,7 @@ use super::{Autoscaler, AutoscalerState, Bounds};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, as_verified, call_deadline};
 use crate::sdk::failure::Failure;
 use crate::sdk::traits::{Action, ActionContext, AnyAction, Denied, ReadyContext};
-use kernel::model::{Applied, Finding, Observed, Verified};
+use model::{Applied, Finding, Observed, Verified};
 
 /// The codes with which Kubernetes and AWS refuse a call whose credentials are valid.
 const MISSING_PERMISSION: [&str; 3] = ["Forbidden", "AccessDenied", "AccessDeniedException"];

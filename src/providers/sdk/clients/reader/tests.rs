@@ -5,7 +5,7 @@ use futures::future::join_all;
 use super::*;
 use crate::sdk::clients::LimitedApi;
 use crate::sdk::config::Limits;
-use kernel::model::Urgency;
+use model::Urgency;
 
 const LONG: Duration = Duration::from_secs(60);
 const SHORT: Duration = Duration::from_millis(300);

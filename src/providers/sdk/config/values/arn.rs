@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
-use kernel::model::{ResourceKind, Touch, UNRESOLVED};
+use model::{ResourceKind, Touch, UNRESOLVED};
 
 /// An AWS partition: a group of regions that is isolated from all others.
 /// <https://docs.aws.amazon.com/whitepapers/latest/aws-fault-isolation-boundaries/partitions.html>

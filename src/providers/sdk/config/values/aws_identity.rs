@@ -3,7 +3,7 @@
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::validate_not_empty;
-use kernel::model::AwsRole;
+use model::AwsRole;
 
 /// Builds the role from `role_arn`, `external_id` and `profile`. Returns `None` if none of them is set.
 pub fn from_keys([arn, external_id, profile]: [&Option<String>; 3]) -> Option<AwsRole> {

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::sdk::hex::sha256_prefix;
 use crate::sdk::host::process::find_marked_processes;
-use kernel::model::{RunId, StepName};
+use model::{RunId, StepName};
 
 /// The size of the file `result`.
 const RESULT_BYTES: usize = 512;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use crate::sdk::sanitize::redact::redact;
 use crate::sdk::sanitize::redactor::Redactor;
 use crate::sdk::sanitize::secrets;
-use kernel::model::text::escape_line;
+use model::text::escape_line;
 
 /// The part of a line that is redacted. It is much longer than the part that is kept, so that no secret is cut in two.
 const MAX_LINE_BYTES: usize = 64 << 10;

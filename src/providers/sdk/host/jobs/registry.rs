@@ -16,7 +16,7 @@ use super::supervisor::{GRACE, KILL_TIMEOUT, Reply, Request};
 use crate::sdk::failure::{Failure, WriteFailure};
 use crate::sdk::sync::lock;
 use crate::sdk::traits::Permit;
-use kernel::model::RunId;
+use model::RunId;
 
 /// The environment variable that names the socket on which the service manager starts a supervisor for each connection.
 const SOCKET_VARIABLE: &str = "FAILOVERD_JOB_SOCKET";

@@ -18,7 +18,7 @@ pub(crate) use tokio_util::task::AbortOnDropHandle;
 pub(crate) use crate::ProbeKind;
 pub(crate) use crate::sdk::prober::{ProbeClients, ProbeContext, run_attempt};
 pub(crate) use crate::sdk::traits::AnyProbe;
-pub(crate) use kernel::model::{CauseKind, Health, ProbeObservation};
+pub(crate) use model::{CauseKind, Health, ProbeObservation};
 
 /// A timeout that suffices on a loaded machine. Passing tests never wait for it.
 pub(crate) const LONG_TIMEOUT: Duration = Duration::from_secs(10);

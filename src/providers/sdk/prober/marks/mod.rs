@@ -21,7 +21,7 @@ use crate::sdk::failure::{Failure, FailureKind};
 use crate::sdk::hex::sha256_prefix;
 use crate::sdk::sync::lock;
 use crate::sdk::traits::{AnyProbe, Prober};
-use kernel::model::ProbeObservation;
+use model::ProbeObservation;
 
 pub(crate) use mark::{MARK_PREFIX, Mark};
 
