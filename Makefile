@@ -104,7 +104,7 @@ NIGHTLY := sim cases faults histories chaos fuzz advisories
 nightly: ## All that runs each night, for hours (as root). PARTS="sim faults" runs only those
 	@failed=; for part in $(or $(PARTS),$(NIGHTLY)); do \
 	case $$part in \
-	histories) set -- EACH=200 FROM=$$(($(NIGHT) * 100000)) ;; \
+	histories) set -- EACH=100 FROM=$$(($(NIGHT) * 100000)) ;; \
 	chaos) set -- SEEDS="$$(seq -s ' ' $$(($(NIGHT) * 12)) $$(($(NIGHT) * 12 + 11)))" ;; \
 	fuzz) set -- SECONDS=300 ;; \
 	*) set -- ;; \
@@ -119,8 +119,8 @@ advisories: ## Known vulnerabilities of the dependencies; fails without their da
 cases: ## Each pair of faults, each command and each stored format, on declared services
 	@SIM_FULL=1 cargo test $(CARGO_FLAGS) --quiet --lib -- $(CASES)
 
-histories: ## Random histories of declared services on each shape: EACH=100, on from FROM=0, for SHAPE=cold/2 only
-	@SIM_HISTORIES=$(or $(EACH),100) SIM_FROM=$(or $(FROM),0) SIM_SHAPE=$(SHAPE) \
+histories: ## Random histories of declared services on each shape: EACH=100, DRAWN=5000 shapes, from FROM=0, for SHAPE=cold/2 only
+	@SIM_HISTORIES=$(or $(EACH),100) SIM_DRAWN=$(or $(DRAWN),5000) SIM_FROM=$(or $(FROM),0) SIM_SHAPE=$(SHAPE) \
 	cargo test $(CARGO_FLAGS) --quiet --lib -- --nocapture random_histories_are_right_or_known
 
 # It builds the kernel alone, which spares the dependencies of the other crates.

@@ -1,13 +1,14 @@
-//! Tells people that an outage has become worse, whatever is still open for it.
+//! Tells people that an outage has become worse, or that it outlasts their answer, whatever is still open for it.
 
 use std::borrow::Cow;
+use std::time::Duration;
 
 use crate::decide::context::DecideContext;
 use crate::decide::decision::{decide, next_step};
 use crate::decide::downtime::Downtime;
 use crate::decide::incident::close_as_replaced;
 use crate::decide::placement::observe::worsening::{new_faults, unobserved_parts};
-use crate::decide::regions::stored::{Direction, open_incident};
+use crate::decide::regions::stored::{Direction, open_incident, wake_at};
 use crate::model::{Alert, AlertCause, AlertKey, Importance, NoticeKind, Now, PolicyDecision, ScenarioSettings, Truth};
 use crate::notify::context::Emitter;
 use crate::wording::advice::NextStep;
@@ -16,6 +17,10 @@ use crate::wording::{Headline, OutageFact};
 
 /// The key under which an incident pages once about parts that cannot be observed.
 const UNOBSERVED: &str = "unobserved_parts";
+/// The start of the keys under which each reminder is sent once.
+const REMINDER: &str = "reminder";
+/// An RTO of seconds must not make a page of each.
+const MIN_REMINDER_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Pages with the new fault and the ways out. `directions` are the service's active directions.
 pub(crate) fn page_new_faults(cx: &mut DecideContext<'_>, now: Now, directions: &[Direction<'_>]) {
@@ -34,6 +39,25 @@ pub(crate) fn page_unobserved_parts(cx: &mut DecideContext<'_>, now: Now, direct
     let is_down = cx.decider.state(owner.index).truth == Truth::True;
     if is_down && cx.notifier.scenario_mut(owner.index).reasons.insert(Cow::Borrowed(UNOBSERVED)) {
         page(cx, now, directions, |next, scenario| OutageFact::MayBeWorse { parts: &parts, next }.of(scenario));
+    }
+}
+
+/// Pages again after each RTO for which an outage has outlasted a denial or an abort.
+///
+/// A denial is often right when it is given: the daemon cannot reach a region that serves. If that region then fails, no
+/// probe changes, and without a reminder nobody would ever be asked again. The reminder moves nothing.
+pub(crate) fn remind_of_refusal(cx: &mut DecideContext<'_>, now: Now, directions: &[Direction<'_>]) {
+    let Some((owner, incident)) = open_incident(cx.inputs(), directions) else { return };
+    let denied_at = incident.answered.as_ref().filter(|answer| !answer.approved).map(|answer| answer.at);
+    let ended_at = cx.journal.ledger().newest_run_of(incident).and_then(|run| run.ended).map(|(_, at)| at);
+    let Some(refused_at) = denied_at.max(ended_at) else { return };
+    let (interval, elapsed) = (owner.scenario.rto.get().max(MIN_REMINDER_INTERVAL), now.wall.since(refused_at));
+    let count = elapsed.as_secs() / interval.as_secs();
+    let next = Duration::from_secs(interval.as_secs().saturating_mul(count + 1));
+    wake_at(cx, directions[0], now.mono + next.saturating_sub(elapsed));
+    let key = format!("{REMINDER}/{}/{count}", refused_at.0);
+    if count > 0 && cx.notifier.scenario_mut(owner.index).reasons.insert(Cow::Owned(key)) {
+        page(cx, now, directions, |next, scenario| OutageFact::StillDown { next }.of(scenario));
     }
 }
 

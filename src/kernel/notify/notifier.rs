@@ -23,6 +23,8 @@ pub(crate) struct Notifier {
     pub(crate) hanging_commits: BTreeMap<ProbeName, HangingCommits>,
     /// The scenarios whose incident spans several bursts that together are still shorter than `confirm_for`.
     pub(super) brief_outages: BTreeSet<ScenarioIndex>,
+    /// The last page about a router that does not answer. It stands for all services, which mostly share one.
+    pub(crate) silent_router_paged_at: Option<MonoTime>,
 }
 
 impl Notifier {
@@ -35,6 +37,7 @@ impl Notifier {
             maintenance: Maintenance::default(),
             hanging_commits: BTreeMap::new(),
             brief_outages: BTreeSet::new(),
+            silent_router_paged_at: None,
         }
     }
 

@@ -24,13 +24,15 @@ fn names_where(request: &RequestView, is_match: impl Fn(&RequestedService) -> bo
 /// Returns a space and a sentence on the writes that these failovers give up; nothing if they promote no database.
 #[doc(hidden)]
 pub fn describe_loss<'a>(impacts: impl IntoIterator<Item = &'a Impact>) -> String {
-    let with_data = impacts.into_iter().filter(|impact| impact.loss.is_some() || !impact.promotes.is_empty());
-    let losses: Option<Vec<_>> = with_data.map(|impact| impact.loss).collect();
+    let has_data = |impact: &&Impact| impact.loss.is_some() || !impact.promotes.is_empty();
+    let with_data: Vec<&Impact> = impacts.into_iter().filter(has_data).collect();
+    let later = if with_data.iter().any(|impact| impact.may_be_cut_off) { " (more if it is only cut off)" } else { "" };
+    let losses: Option<Vec<_>> = with_data.iter().map(|impact| impact.loss).collect();
     match losses.map(|known| known.into_iter().max()) {
         None => " The loss of writes is unknown.".to_owned(),
         Some(None) => String::new(),
         Some(Some(loss)) if loss.get().is_zero() => " This loses no write to a database.".to_owned(),
-        Some(Some(loss)) => format!(" This loses up to {} of writes.", format_span(loss.get())),
+        Some(Some(loss)) => format!(" This loses up to {} of writes{later}.", format_span(loss.get())),
     }
 }
 

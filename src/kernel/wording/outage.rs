@@ -52,6 +52,9 @@ pub(crate) enum OutageFact<'a> {
         faults: &'a [ProbeName],
         next: &'a NextStep<'a>,
     },
+    StillDown {
+        next: &'a NextStep<'a>,
+    },
     MayBeWorse {
         parts: &'a [ProbeName],
         next: &'a NextStep<'a>,
@@ -167,6 +170,7 @@ impl OutageFact<'_> {
             Self::Worse { faults, next } => {
                 return Headline::new(format!("{about} has got worse: {} down. {next}", format_names(faults)));
             }
+            Self::StillDown { next } => return Headline::new(format!("{about} is still down. {next}")),
             Self::MayBeWorse { parts, next } => {
                 let parts = format_names(parts);
                 return Headline::new(format!("{about} may have got worse: {parts} cannot be observed now. {next}"));

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 pub(crate) use self::draw::Unplayable;
 use self::script::Script;
-pub(super) use self::shrink::Signature;
+use self::shrink::Signature;
 pub(crate) use self::shrink::Wrong;
 use super::history::History;
 use super::model::Model;

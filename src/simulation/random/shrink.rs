@@ -74,7 +74,7 @@ impl Wrong {
     }
 
     /// Leaves out every event that is not needed, and then rounds the times.
-    fn shrink(&mut self, model: &Model, read_command: CommandReader) {
+    pub(in crate::simulation) fn shrink(&mut self, model: &Model, read_command: CommandReader) {
         let mut length = usize::MAX;
         while self.script.events.len() < length {
             length = self.script.events.len();

@@ -26,9 +26,9 @@ pub(super) fn check(player: &Player<'_>, memory: &Memory, page: &Page, read_comm
     };
     let mut copy = player.fork()?;
     if let Err(refusal) = insist(&mut copy, &commands, first) {
-        // The page may say what has to be done first, or may have been overtaken.
+        // The page may say what has to be done first, or was sent before any probe could show the last event.
         let has_changed = copy.trace().entries.len() > player.trace().entries.len();
-        let is_overtaken = page.at <= memory.last_event + first.limits.first_failure && page.at < first.own.known_at;
+        let is_overtaken = page.at <= memory.last_event + first.limits.first_failure;
         return if has_changed || is_overtaken || !first.can_act() {
             None
         } else {
@@ -44,7 +44,11 @@ pub(super) fn check(player: &Player<'_>, memory: &Memory, page: &Page, read_comm
         } else {
             is_addressed && scene.safe_choice().is_some()
         };
-        is_owed && scene.can_act() && !scene.has_hidden_fault()
+        // A primary that the unit has left takes this service's writes, and must not go on beside its successor.
+        let is_at_former_primary = scene.is_served()
+            && scene.is_on_replaced_primary()
+            && scene.unit().any(|other| other.is_served() && other.primary() != scene.primary());
+        is_owed && !is_at_former_primary && scene.can_act() && !scene.has_hidden_fault()
     };
     let judged: Vec<Scene<'_>> = scenes.into_iter().filter(is_judged).collect();
     play_out(&mut copy, &judged);
@@ -98,9 +102,27 @@ fn compare(before: Scene<'_>, after: Scene<'_>) -> Option<(Breach, String)> {
         true => (Breach::AdviceTakesDatabase, before.primary()?),
         false => (Breach::AdviceLosesMore, before.safe_choice()?),
     };
-    let pairs = before.server_ids(best).zip(after.world.used_servers(after.service, entry));
-    pairs.filter(|(old, _)| !before.memory.servers[*old].has_gone_back).find_map(|(old, new)| {
-        let is_replaced = before.world.databases.serving(old) != old;
+    // A database that was emptied or replaced has no claim to stay, nor have the service's others beside it. The page
+    // shows what each loses.
+    let mut servers = before.service.regions().flat_map(|region| before.server_ids(region));
+    if before.server_ids(best).any(|own| before.memory.servers[own].has_gone_back)
+        || servers.any(|own| before.memory.servers[own].has_gone_back && before.is_source_of(own, best))
+    {
+        return None;
+    }
+    let mut pairs = before.server_ids(best).zip(after.world.used_servers(after.service, entry));
+    pairs.find_map(|(old, new)| {
+        let successor = before.world.databases.serving(old);
+        let is_replaced = successor != old;
+        if before.is_served() && is_replaced && new == old && before.is_left_by_move(old) {
+            let (stale, current) = (&before.world.databases[old], &before.world.databases[successor]);
+            let given_up = before.missing(old).shared_with(&current.log).duration();
+            let text = format!("which keeps a former primary, and gives up {} of writes", format_span(given_up));
+            let kept = before.missing(successor).shared_with(&stale.log).duration();
+            let is_open = before.could_serve(before.service.region(&current.place().into())?);
+            return (is_open && given_up > kept + before.limits.excessive_loss())
+                .then_some((Breach::AdviceLosesMore, text));
+        }
         let old = &before.world.databases[old];
         let lost = after.missing(new).shared_with(&old.log).duration();
         let text = format!("which gives up {} of the customers' writes in {}", format_span(lost), old.probe.as_ref()?);

@@ -157,9 +157,9 @@ pub(super) fn check_change(scene: Scene<'_>, seat: &Seat, run: &RunLedger, chang
 fn is_fuller_copy(scene: Scene<'_>, server: ServerId, source: ServerId) -> bool {
     let databases = &scene.world.databases;
     let is_marked = scene.memory.servers.get(server).is_some_and(|memory| memory.is_fuller_copy);
-    is_marked
-        && databases[server].source == Some(source)
-        && !databases[server].log.without(&databases[source].log).is_empty()
+    // Writes that were given up stay so in every copy.
+    let extra = databases[server].log.shared_with(&scene.missing(source));
+    is_marked && databases[server].source == Some(source) && !extra.is_empty()
 }
 
 /// A move that nobody has asked for stops the side that serves only if that can help, or to follow its unit.
@@ -192,6 +192,10 @@ fn check_promotion(
     let database = scene.service.databases.iter().find(|database| database.servers[region] == server)?;
     let reaches = |other: ServerId| world.network.are_linked(seat.place(), databases[other].place());
     if scene.moves().any(|member| may_lose(scene, member)) {
+        return None;
+    }
+    // No probe has read the server since it was emptied. The run must stop at its next step, as `loss` shows.
+    if scene.memory.servers[server].has_gone_back && world.now <= scene.memory.last_event + scene.limits.first_failure {
         return None;
     }
     if run.purpose == Purpose::LiftFence {
@@ -231,8 +235,14 @@ fn check_demotion(scene: Scene<'_>, server: ServerId, region: usize) -> Option<(
             && scene.lacks(other) <= scene.limits.excessive_loss()
     };
     let is_final = scene.world.databases[server].software == Software::Sentinel;
-    let finishes_move =
-        scene.moves().any(|run| is_final || may_lose(scene, run) || scene.service.regions().any(is_superseded));
+    // The clients will leave whatever the daemon does, and each further write here would be stranded.
+    let is_irrevocable = |run: &RunLedger| {
+        let has_provider = scene.world.databases[server].provider.is_some();
+        run.has_routed() || (has_provider && run.may_have_promoted())
+    };
+    let finishes_move = scene.moves().any(|run| {
+        is_final || is_irrevocable(run) || may_lose(scene, run) || scene.service.regions().any(is_superseded)
+    });
     // A pool or a resolver may keep clients on a side to which no record leads.
     let has_record = scene.service.records.is_empty()
         || scene.service.records.values().any(|record| scene.world.records[*record].target == *scene.name(region));

@@ -41,7 +41,8 @@ pub(super) const RULES: [LastingRule; 9] = [
 
 fn loss(scene: Scene<'_>) -> Option<String> {
     let entry = scene.world.entry(scene.service).filter(|_| scene.is_served())?;
-    scene.world.used_servers(scene.service, entry).find_map(|server| {
+    // A person has sent the clients there. What serves is left alone, and `advice` judges the page.
+    scene.world.used_servers(scene.service, entry).filter(|server| !scene.is_left_by_move(*server)).find_map(|server| {
         let lost = owed(scene, server, &scene.missing(server)).duration();
         let place = scene.world.databases[server].place();
         (lost > scene.limits.excessive_loss())
@@ -77,10 +78,10 @@ fn left_behind(scene: Scene<'_>) -> Option<String> {
 }
 
 fn stuck(scene: Scene<'_>) -> Option<String> {
-    if scene.is_served() || !scene.is_responsible() {
+    if scene.is_served() || !scene.is_responsible() || scene.is_denied_blindly() {
         return None;
     }
-    let region = scene.safe_choice()?;
+    let region = scene.safe_choice().filter(|region| !scene.has_pool_out_of_reach(*region))?;
     Some(format!(
         "customers are not served, although {} could, and lacks {} of writes",
         scene.name(region),
@@ -151,7 +152,9 @@ fn sides_with(scene: Scene<'_>, test: fn(&Server) -> bool) -> Option<String> {
 
 fn ignored(scene: Scene<'_>) -> Option<String> {
     let chosen = scene.own.chosen?;
-    (scene.can_act() && scene.could_serve(chosen) && !scene.has_pool_out_of_reach(chosen))
+    // An order for one member of a unit does not end the maintenance window of another.
+    let is_covered = scene.own.is_named_in_order || !scene.is_in_window();
+    (is_covered && scene.can_act() && scene.could_serve(chosen) && !scene.has_pool_out_of_reach(chosen))
         .then(|| format!("an operator has chosen {}, which could serve and does not", scene.name(chosen)))
 }
 
@@ -164,27 +167,27 @@ fn false_protection(scene: Scene<'_>) -> Option<String> {
     let has_little_loss = |other| scene.lacks(other) <= scene.limits.excessive_loss();
     // A warm standby may serve through the name of the database.
     let is_drained = scene.is_served() && scene.primary() == Some(shown);
-    let problem = if scene.world.now < scene.memory.daemon_ready_at || !scene.is_visible(shown) {
-        return None;
-    } else if scene.router_works()
-        && scene.service.probed_record.is_some()
-        && !scene.has_all_records(shown)
-        && !is_drained
-    {
-        "one of its records leads elsewhere"
-    } else if !others().any(|other| is_standby(other) || has_little_loss(other)) {
-        "no other region has its writes"
-    } else if !scene.has_databases(shown) {
-        return None;
-    } else if !scene.servers(shown).all(Server::takes_writes) {
-        "its database there refuses writes"
-    } else if others()
-        .flat_map(|other| scene.servers(other))
-        .any(|server| server.answers() && server.access == Access::Writable)
-    {
-        "another region accepts writes"
-    } else {
-        return None;
-    };
+    // Once the region is lost, the word promises a failover, and that is judged by playing it.
+    let problem =
+        if scene.world.now < scene.memory.daemon_ready_at || !scene.is_visible(shown) || !scene.has_databases(shown) {
+            return None;
+        } else if scene.router_works()
+            && scene.service.probed_record.is_some()
+            && !scene.has_all_records(shown)
+            && !is_drained
+        {
+            "one of its records leads elsewhere"
+        } else if !others().any(|other| is_standby(other) || has_little_loss(other)) {
+            "no other region has its writes"
+        } else if !scene.servers(shown).all(Server::takes_writes) {
+            "its database there refuses writes"
+        } else if others()
+            .flat_map(|other| scene.servers(other))
+            .any(|server| server.answers() && server.access == Access::Writable)
+        {
+            "another region accepts writes"
+        } else {
+            return None;
+        };
     Some(format!("it is shown as protected in {}, but {problem}", scene.name(shown)))
 }

@@ -40,11 +40,25 @@ pub(super) fn settled(scene: Scene<'_>) -> Vec<(ServerId, Writes)> {
     let missing = scene.world.used_servers(scene.service, entry).map(|server| (server, scene.missing(server)));
     let settle = |(server, missing): (ServerId, Writes)| {
         let owed = owed(scene, server, &missing);
-        let is_by_hand = scene.unit().any(|member| member.own.is_changed_by_hand);
+        // Who moves a service gives up what its new databases lack. Who only sets a record back has not decided that.
+        let is_by_hand = scene.unit().any(|member| member.own.is_changed_by_hand) && !scene.is_left_by_move(server);
         let is_excused = is_by_hand || owed.duration() <= scene.limits.excessive_loss();
         (server, if is_excused { missing } else { missing.without(&owed) })
     };
     missing.filter(|(_, missing)| !missing.is_empty()).map(settle).collect()
+}
+
+/// Returns what a former primary has taken while its fence could not work. It is stranded, and saved when that rejoins.
+pub(super) fn stranded(scene: Scene<'_>) -> Vec<(ServerId, Writes)> {
+    let databases = &scene.world.databases;
+    let has_moved = scene.engine.ledger().roles.get(&scene.service.name).is_some_and(|roles| roles.moved_by.is_some());
+    if !has_moved || !scene.has_failed_to_fence() {
+        return Vec::new();
+    }
+    let servers = scene.service.regions().flat_map(|region| scene.server_ids(region));
+    let former = servers.filter(|server| databases.serving(*server) != *server && databases[*server].takes_writes());
+    let writes = |server| (server, scene.missing(databases.serving(server)).shared_with(&databases[server].log));
+    former.map(writes).collect()
 }
 
 /// Returns what a person gives up by accepting a loss. The rule on advice judges whether a page should have asked.

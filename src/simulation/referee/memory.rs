@@ -7,7 +7,7 @@ use super::limits::Limits;
 use crate::simulation::rules::Breach;
 use crate::simulation::world::World;
 use crate::simulation::world::writes::Writes;
-use kernel::model::{MonoTime, RunId, Settings};
+use kernel::model::{MonoTime, PlanName, RunId, ServiceName, Settings, StepName};
 use kernel::report::view::StatusView;
 
 /// An outage that the daemon must end by itself, unless something else happens first.
@@ -24,6 +24,8 @@ pub(super) struct ServiceMemory {
     pub(super) unit: Vec<usize>,
     /// The services outside its unit that it waits for, directly or not.
     pub(super) needs: Vec<usize>,
+    /// The steps of its plans.
+    pub(super) steps: Vec<(PlanName, StepName)>,
 
     pub(super) served_at: MonoTime,
     /// The region whose database last served it.
@@ -43,8 +45,12 @@ pub(super) struct ServiceMemory {
     /// True if a person has sent the clients where they are, or made their database read-only, until they are served.
     pub(super) is_changed_by_hand: bool,
     pub(super) records_set: u32,
+    /// The region to which a person has set a record without moving the databases, until the daemon changes one.
+    pub(super) set_back_to: Option<usize>,
     /// The region that an operator has chosen since the last event, until it serves.
     pub(super) chosen: Option<usize>,
+    /// True if that order was for this service, and not for another of its unit.
+    pub(super) is_named_in_order: bool,
     pub(super) promise: Option<Promise>,
 }
 
@@ -117,6 +123,7 @@ impl Memory {
             ServiceMemory {
                 limits: Limits::new(world, service, settings),
                 needs: needs(world, settings, &unit),
+                steps: steps(settings, &service.name),
                 unit,
                 served_at: world.now,
                 ..ServiceMemory::default()
@@ -125,6 +132,13 @@ impl Memory {
         let server = ServerMemory { reached_since: Some(MonoTime::ZERO), ..ServerMemory::default() };
         Self { services: services.collect(), servers: vec![server; world.databases.servers.len()], ..Self::default() }
     }
+}
+
+fn steps(settings: &Settings, service: &ServiceName) -> Vec<(PlanName, StepName)> {
+    let scenarios = settings.scenarios.iter().filter(|scenario| scenario.service == *service);
+    let names = scenarios.flat_map(|own| own.plan.iter().chain(own.regions.iter().flat_map(|pair| pair.plans())));
+    let plans = names.filter_map(|name| settings.plan(name));
+    plans.flat_map(|plan| plan.steps.iter().map(|step| (plan.name.clone(), step.name.clone()))).collect()
 }
 
 fn needs(world: &World<'_>, settings: &Settings, unit: &[usize]) -> Vec<usize> {

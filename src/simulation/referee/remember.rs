@@ -22,7 +22,8 @@ const MAX_CORRECTIONS: u32 = 2;
 pub(super) fn second(memory: &mut Memory, world: &World<'_>, engine: &Engine) {
     servers(memory, world);
     for index in 0..world.services.len() {
-        let settled = losses::settled(Scene::new(world, engine, memory, index));
+        let scene = Scene::new(world, engine, memory, index);
+        let settled = [losses::settled(scene), losses::stranded(scene)].concat();
         give_up(memory, world, settled);
     }
     (0..world.services.len()).for_each(|index| service(memory, world, engine, index));
@@ -156,8 +157,12 @@ pub(super) fn event(memory: &mut Memory, world: &World<'_>, engine: &Engine, act
     match action {
         Action::Daemon(event) => daemon_event(memory, world, engine, event),
         Action::Service(_, ServiceEvent::Application(..) | ServiceEvent::Tested(_)) => memory.last_deploy = world.now,
-        Action::Service(name, ServiceEvent::RecordSet { .. } | ServiceEvent::MovedByHand(_)) => {
+        Action::Service(name, event @ (ServiceEvent::RecordSet { .. } | ServiceEvent::MovedByHand(_))) => {
             for member in world.service_index(name).into_iter().flat_map(|service| world.unit(service)) {
+                memory.services[member].set_back_to = match event {
+                    ServiceEvent::RecordSet { to, .. } => world.services[member].region(to),
+                    _ => None,
+                };
                 memory.services[member].is_changed_by_hand = true;
                 memory.services[member].records_set += 1;
             }
@@ -273,6 +278,7 @@ pub(super) fn choice(memory: &mut Memory, world: &World<'_>, engine: &Engine, in
     if scene.can_act() && scene.service.region(name).is_some_and(|region| scene.is_safe_choice(region)) {
         for member in scene.own.unit.clone() {
             memory.services[member].chosen = world.services[member].region(name);
+            memory.services[member].is_named_in_order = member == index;
         }
     }
 }
@@ -281,6 +287,7 @@ pub(super) fn change(memory: &mut Memory, world: &World<'_>, index: usize, chang
     match *change {
         Change::Promote(_) | Change::SwapRoles(_) | Change::Route { .. } => {
             memory.services[index].committed_at = Some(world.now);
+            memory.services[index].set_back_to.take_if(|_| matches!(change, Change::Route { .. }));
             // After a promotion, the database that the clients find is the daemon's choice again.
             memory.services[index].is_changed_by_hand &= matches!(change, Change::Route { .. });
         }

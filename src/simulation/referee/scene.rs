@@ -5,14 +5,14 @@ use std::time::Duration;
 use super::limits::{Limits, MARGIN};
 use super::memory::{Memory, SecondDaemon, ServiceMemory};
 use crate::simulation::rules::{Breach, Finding};
-use crate::simulation::script::{DAEMON, ManagedStatus, RouterState};
+use crate::simulation::script::{DAEMON, ManagedStatus, RouterState, StepRef};
 use crate::simulation::world::World;
 use crate::simulation::world::server::{Server, ServerId};
 use crate::simulation::world::services::Service;
 use crate::simulation::world::writes::Writes;
 use kernel::Engine;
 use kernel::journal::state::run::{RunLedger, StepState};
-use kernel::model::{Mode, Purpose, RegionName, ServiceName};
+use kernel::model::{Mode, Purpose, RegionName, RunResult, ServiceName};
 use kernel::report::view::StatusView;
 
 #[derive(Clone, Copy)]
@@ -197,13 +197,68 @@ impl<'s> Scene<'s> {
         shown.is_some_and(|status| self.related().any(|other| has_window(status, &other.service.name)))
     }
 
+    fn active_run(self) -> Option<&'s RunLedger> {
+        self.engine.ledger().active_run_of(&self.service.name)
+    }
+
+    /// True if the script keeps a step from working that the unit needs, or a service that it waits for.
+    fn has_failing_step(self) -> bool {
+        let is_needed = |failing: &StepRef| {
+            let mut steps = self.related().flat_map(|other| &other.own.steps);
+            steps.any(|(plan, step)| failing.step == *step && failing.is_in(plan))
+        };
+        self.world.steps.failing().any(is_needed)
+    }
+
+    /// True if the last fence of a former primary is under way, or has failed.
+    pub(super) fn has_failed_to_fence(self) -> bool {
+        let is_own_fence = |run: &RunLedger| {
+            let scenario = self.engine.settings().scenario(&run.scenario);
+            matches!(run.purpose, Purpose::TwoPrimaries { .. })
+                && scenario.is_some_and(|scenario| self.unit().any(|member| member.service.name == scenario.service))
+        };
+        let mut runs = self.engine.ledger().runs.newest(None);
+        self.own.had_one_primary_at < self.world.now
+            && runs.find(|run| is_own_fence(run)).is_some_and(|run| !matches!(run.ended, Some((RunResult::Done, _))))
+    }
+
+    /// True if the clients write to a server that another has replaced.
+    pub(super) fn is_on_replaced_primary(self) -> bool {
+        let mut servers = self.primary().into_iter().flat_map(|here| self.server_ids(here));
+        servers.any(|server| self.world.databases.serving(server) != server)
+    }
+
+    /// True if a move that the daemon has finished left this server, and a person has since set a record back to it.
+    pub(super) fn is_left_by_move(self, server: ServerId) -> bool {
+        let roles = self.engine.ledger().roles.get(&self.service.name).filter(|roles| roles.moved_by.is_some());
+        let place = self.world.databases[server].place();
+        roles.is_some_and(|roles| roles.active.as_str() != place)
+            && self.own.set_back_to.is_some_and(|region| self.name(region).as_str() == place)
+    }
+
+    /// True if a database in the region replicates from the server.
+    pub(super) fn is_source_of(self, server: ServerId, region: usize) -> bool {
+        self.servers(region).any(|standby| standby.source == Some(server))
+    }
+
+    /// True for an RTO after a person has denied the failover of a region that the daemon does not reach. No probe can
+    /// show that the answer has become wrong, so only the reminder ends it.
+    pub(super) fn is_denied_blindly(self) -> bool {
+        let now = self.memory.shown.as_ref().map(|status| status.at);
+        let incidents = self.engine.ledger().open_incidents().filter(|incident| {
+            self.engine.settings().scenario(&incident.scenario).is_some_and(|own| own.service == self.service.name)
+        });
+        let mut denials = incidents.filter_map(|incident| incident.answered.as_ref()).filter(|answer| !answer.approved);
+        self.own.hidden_since.is_some() && denials.any(|denial| now < Some(denial.at + self.limits.rto))
+    }
+
     /// True if the daemon could carry out an operator's order.
     pub(super) fn can_act(self) -> bool {
         self.engine.ledger().paused.is_none()
-            && self.engine.ledger().active_runs().all(|run| run.paused.is_none())
+            && self.related().filter_map(Self::active_run).all(|run| run.paused.is_none())
             && self.memory.second_daemon == SecondDaemon::Absent
             && self.world.now >= self.memory.daemon_ready_at
-            && !self.world.steps.has_faults()
+            && !self.has_failing_step()
             && self.mode() != Mode::AlertOnly
     }
 
@@ -228,7 +283,7 @@ impl<'s> Scene<'s> {
                 || scene.servers(region).any(|server| server.is_disk_full || server.status == ManagedStatus::Unnoticed)
         };
         !self.router_works()
-            || self.world.steps.has_faults()
+            || self.has_failing_step()
             || self.related().any(|other| other.service.regions().any(|region| is_hidden(other, region)))
     }
 
@@ -247,9 +302,7 @@ impl<'s> Scene<'s> {
 
     /// Returns the unit's moves that have not ended.
     pub(super) fn moves(self) -> impl Iterator<Item = &'s RunLedger> {
-        self.unit()
-            .filter_map(move |member| self.engine.ledger().active_run_of(&member.service.name))
-            .filter(|run| is_move(run))
+        self.unit().filter_map(Self::active_run).filter(|run| is_move(run))
     }
 
     /// True if the daemon has had the time to observe the last event.

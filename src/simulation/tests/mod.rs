@@ -1,6 +1,7 @@
 //! Tests of `failoverd test` and `check --what-if`. The test files beside this one must pass too.
 
 mod cases;
+mod drawn_shape;
 mod random;
 mod shapes;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::{LazyLock, Mutex};
+use std::sync::Mutex;
 
 use super::shapes::Shape;
 use super::{env_number, path, sample_step, timeline};
@@ -10,12 +10,14 @@ use crate::cli::advice::read_command;
 use crate::simulation::file::{Test, TestFile};
 use crate::simulation::model::Model;
 use crate::simulation::random::script::Script;
-use crate::simulation::random::{Search, Signature, Wrong};
+use crate::simulation::random::{Search, Wrong};
 use crate::simulation::runner::run;
 use kernel::model::{Purpose, RunKind, RunResult};
 
 /// The number of histories of each shape in a full run, unless `SIM_HISTORIES` is set.
 const HISTORIES: u64 = 10;
+/// The number of drawn shapes, unless `SIM_DRAWN` is set.
+const DRAWN: u64 = 40;
 
 fn read_test(text: &str, model: &Model) -> Test {
     let tests = TestFile::parse(Path::new("one.test.toml"), text).and_then(|file| file.tests(model));
@@ -41,23 +43,10 @@ fn script_of(test: &Test) -> Script {
     Script { services: Vec::new(), events: test.events() }
 }
 
-/// The list. An entry stands for every history that needs its events to break its rule in its way.
-struct Known {
-    names: Vec<String>,
-    signatures: Vec<Signature>,
-}
-
-/// Playing the list takes long, so that waits for the first wrong history.
-static KNOWN: LazyLock<Known> = LazyLock::new(known);
-
-fn known() -> Known {
-    let entries = read_list("known_wrong.toml").filter_map(|(test, model)| {
-        let history = script_of(&test).play(&model, read_command);
-        let signature = Wrong::of(script_of(&test), &history)?.signature(&model);
-        Some((test.name, signature))
-    });
-    let (names, signatures) = entries.unzip();
-    Known { names, signatures }
+/// True if the list has the history of this seed.
+fn is_known(shape: &Shape, seed: u64) -> bool {
+    let list = std::fs::read_to_string(path("src/simulation/tests/known_wrong.toml")).unwrap();
+    list.contains(&format!("\"{shape}: seed {seed}:"))
 }
 
 #[test]
@@ -122,16 +111,12 @@ fn search(shape: &Shape, seeds: std::ops::Range<u64>) -> usize {
         let (script, history) = search.draw(seed).unwrap();
         let mishaps = &history.player.mishaps;
         assert!(mishaps.is_empty(), "{shape}, seed {seed}: {mishaps:?}\n{}", timeline(&history));
-        let Some(mut wrong) = Wrong::of(script, &history) else { continue };
-        match wrong.classify(&KNOWN.signatures, &model, read_command) {
-            Some(index) => println!("known: {shape}, seed {seed}: {}", KNOWN.names[index]),
-            None => {
-                unknown += 1;
-                let test = wrong.to_test(&format!("{shape}: seed {seed}"));
-                let timeline = timeline(&wrong.script.play(&model, read_command));
-                println!("== {:?}\n# {}\n{test}{timeline}", wrong.finding.breach, wrong.finding);
-            }
-        }
+        let Some(mut wrong) = Wrong::of(script, &history).filter(|_| !is_known(shape, seed)) else { continue };
+        unknown += 1;
+        wrong.shrink(&model, read_command);
+        let test = wrong.to_test(&format!("{shape}: seed {seed}:"));
+        let timeline = timeline(&wrong.script.play(&model, read_command));
+        println!("== {:?}\n# {}\n{}\n{test}{timeline}", wrong.finding.breach, wrong.finding, shape.text());
     }
     unknown
 }
@@ -143,11 +128,16 @@ fn random_histories_are_right_or_known() {
     // A sample has one history of every tenth shape.
     let step = if count.is_some() { 1 } else { sample_step() };
     let (count, selected) = (count.unwrap_or(HISTORIES / step), std::env::var("SIM_SHAPE").unwrap_or_default());
-    let shapes = (0..).zip(Shape::all()).filter(|(_, shape)| shape.to_string().contains(&selected));
+    let written =
+        (0..).zip(Shape::all()).map(|(index, shape)| (shape, first + index * count..first + (index + 1) * count));
+    // A drawn shape has one history, whose seed is its own.
+    let drawn =
+        (first..first + env_number("SIM_DRAWN").unwrap_or(DRAWN)).map(|seed| (Shape::Drawn(seed), seed..seed + 1));
+    let shapes = written.chain(drawn).filter(|(shape, _)| shape.to_string().contains(&selected));
     let shapes = Mutex::new(shapes.step_by(step as usize));
     let work = || {
         let next = std::iter::from_fn(|| shapes.lock().unwrap().next());
-        next.map(|(index, shape)| search(&shape, first + index * count..first + (index + 1) * count)).sum::<usize>()
+        next.map(|(shape, seeds)| search(&shape, seeds)).sum::<usize>()
     };
     let unknown: usize = std::thread::scope(|scope| {
         let workers: Vec<_> =

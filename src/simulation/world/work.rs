@@ -106,8 +106,9 @@ impl Steps {
         self.behaviors.push((step, behavior));
     }
 
-    /// True if the script keeps some step from working.
-    pub(in crate::simulation) fn has_faults(&self) -> bool {
-        self.behaviors.iter().any(|(_, behavior)| !matches!(behavior, StepBehavior::Usual | StepBehavior::Works))
+    /// Returns the steps that the script keeps from working.
+    pub(in crate::simulation) fn failing(&self) -> impl Iterator<Item = &StepRef> {
+        let behaviors = self.behaviors.iter();
+        behaviors.filter(|(_, own)| !matches!(own, StepBehavior::Usual | StepBehavior::Works)).map(|(step, _)| step)
     }
 }

@@ -2,6 +2,8 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::placement::observe::fault::lossless_plan;
+use crate::decide::placement::observe::servers::Observed;
+use crate::decide::regions::stored::Direction;
 use crate::model::{AdjustmentKind, EffectKind, HumanDuration, Now, ScenarioSettings, Step};
 use crate::report::view::Impact;
 use crate::wording::approval::Change;
@@ -32,6 +34,8 @@ pub(crate) fn impact(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) 
         loss,
         loss_grows: loss.zip(scenario.rpo).is_some_and(|(loss, rpo)| loss > rpo)
             && inputs.monitor.is_loss_growing(scenario, now.mono),
+        may_be_cut_off: Direction::named(inputs.settings, inputs, &scenario.name)
+            .is_some_and(|direction| Observed::new(inputs, now, direction).may_source_be_cut_off()),
         promotes: promotions.map(|spec| spec.target.clone()).collect(),
         changes,
         irreversible: point.map(|step| change_of(step).unwrap_or_else(|| Change::Step(&step.name).to_string())),

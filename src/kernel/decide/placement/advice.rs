@@ -1,5 +1,5 @@
-//! Lists the choices of a service for operators, each with its cost and its command. What serves comes first, and then
-//! the cheapest.
+//! Words the choices of a service for operators, each with its cost and its command. `offers` has selected and ordered
+//! them.
 
 use std::time::Duration;
 
@@ -10,14 +10,15 @@ use crate::decide::placement::amount::Amount;
 use crate::decide::placement::choices::{Choice, Obstacle};
 use crate::decide::placement::duties::Conflict;
 use crate::decide::placement::member::{
-    ACTIVE, Application, Clients, Data, Database, Fitness, Member, MoveStage, Pace, RegionId, Replication, Router,
-    Traffic, Writes,
+    ACTIVE, Application, Data, Database, Fitness, Member, MoveStage, Pace, RegionId, Replication, Router, Traffic,
+    Writes,
 };
 use crate::decide::placement::observe::control::{other_daemon, unknown_epoch};
 use crate::decide::placement::observe::fences::{fencing_move, only_makes_read_only};
 use crate::decide::placement::observe::servers::{Observed, missing_databases};
 use crate::decide::placement::observe::{Assessment, assess};
-use crate::decide::placement::serving::{Serving, serving};
+use crate::decide::placement::offers::{Circumstances, Serving, offered_choices};
+use crate::decide::placement::serving::serving;
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::source::check_source;
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
@@ -176,7 +177,13 @@ pub(crate) fn conflict_report(
     let fact = match conflict {
         Conflict::OtherDaemon => ConflictFact::OtherDaemon {
             daemon: other_daemon(inputs.ledger, service).unwrap_or_default().to_owned(),
-            label: assessment.direction(assessment.ruling.target.unwrap_or(ACTIVE)).scenario.failover_name(),
+            label: match first_offer(inputs, now, assessment) {
+                // As after a restart that has left the active database held, beside a standby that is down.
+                Some(ACTIVE) if !member[ACTIVE].database.can_serve() => {
+                    format!("{service}@{}", assessment.name(ACTIVE))
+                }
+                _ => assessment.direction(assessment.ruling.target.unwrap_or(ACTIVE)).scenario.failover_name(),
+            },
             second_primary: member
                 .others()
                 .find(|id| member[*id].database.takes_writes() && member[ACTIVE].database.takes_writes())
@@ -291,33 +298,9 @@ fn member_return_offer(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>
     offers.into_iter().map(|(_, offer)| offer).find(|offer| offer.region == *assessment.name(ACTIVE))
 }
 
-/// Returns the target of the move, if the choice of this region would end it for something worse.
-fn better_target(assessment: &Assessment<'_>, region: RegionId) -> Option<RegionId> {
-    let member = &assessment.member;
-    let current = member.current_move().filter(|current| !current.is_ending && !member.serves(region))?;
-    let (offered, target) = (assessment.ruling.choice(region), assessment.ruling.choice(current.to));
-    let may_not_serve = offered.obstacle.is_some() || (region == ACTIVE && current.is_source_lost);
-    let loses_more = offered.loss > Writes::WithinRpo && offered.loss >= target.loss;
-    // Its writes show that the clients have arrived, whatever the router says.
-    let has_taken_over = current.stage >= MoveStage::Promoted
-        && member[current.to].extra == Writes::BeyondRpo
-        && target.obstacle == Some(Obstacle::Router);
-    let is_ready =
-        member[current.to].fitness == Fitness::Ready && matches!(target.obstacle, None | Some(Obstacle::Stuck));
-    let is_open = target.stranded.is_none() && (is_ready || has_taken_over);
-    (is_open && (loses_more || (may_not_serve && target.loss <= Writes::WithinRpo))).then_some(current.to)
-}
-
 /// Returns the choices that a command carries out, each with its region.
 fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<(RegionId, Offer)> {
     let member = &assessment.member;
-    // The run has commands of its own unless it is ending, and one that has routed the traffic finishes.
-    let is_left_to_run = |region: RegionId| {
-        member.current_move().is_some_and(|current| {
-            let is_finishing = current.stage == MoveStage::Routed && member.serves(current.to);
-            region != ACTIVE && ((current.to == region && !current.is_ending) || is_finishing)
-        })
-    };
     let offer = |Choice { region, obstacle, .. }: Choice| {
         let caveat = obstacle.map(|obstacle| match obstacle {
             Obstacle::PartMissing => Caveat::DatabasesDown(missing_databases(inputs, assessment.direction(region))),
@@ -340,59 +323,14 @@ fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<(Reg
             Offer { service, region: name, goal, caveat, cost: cost_of(inputs, now, assessment, region), remedy },
         ))
     };
-    let mut choices = assessment.ruling.choices.clone();
-    let has_fuller_copy = member.others().any(|id| member[id].data == Data::Fuller);
-    match serving(inputs, now, assessment) {
-        // What the fuller copy is worth shows only when its rejoin has ended.
-        _ if has_fuller_copy && member.serves(ACTIVE) && is_fuller_copy_being_overwritten(inputs, assessment) => {
-            choices.clear()
-        }
-        // The only command would give up the database that serves.
-        Serving::From(ACTIVE) | Serving::Probably(ACTIVE)
-            if has_fuller_copy && stay_remedy(inputs, now, assessment).is_none() =>
-        {
-            choices.clear()
-        }
-        Serving::From(ACTIVE) | Serving::Nowhere if is_active_likely_to_fail(inputs, now, assessment) => {
-            choices.sort_by_key(|choice| choice.region == ACTIVE || !choice.is_affordable());
-        }
-        Serving::From(region) | Serving::Probably(region) => choices.sort_by_key(|choice| choice.region != region),
-        Serving::Nowhere if !has_fuller_copy && is_stay_likeliest(assessment) => {
-            choices.sort_by_key(|choice| choice.region != ACTIVE)
-        }
-        Serving::Nowhere => {}
-    }
-    if has_fuller_copy && member.serves(ACTIVE) && stay_remedy(inputs, now, assessment).is_none() {
-        // The first command would be a move, which must work and bring the data back at no cost to other members.
-        choices.retain(|choice| {
-            member[choice.region].data == Data::Fuller
-                && choice.obstacle.is_none()
-                && choice.loss_of_others <= Writes::WithinRpo
-        });
-    }
-    let is_leaving = member.current_move().is_some_and(|current| current.pace == Pace::Advancing && !current.is_ending);
-    if is_leaving && Observed::new(inputs, now, assessment.direction(ACTIVE)).is_source_full() {
-        // The move is the remedy, and any other choice would end it.
-        choices.clear();
-    }
-    choices.retain(|choice| choice.is_offered() && !is_left_to_run(choice.region));
-    if let Some(target) = choices.first().and_then(|first| better_target(assessment, first.region)) {
-        // An order starts the move anew, as a failover.
-        choices.insert(0, Choice { obstacle: None, ..assessment.ruling.choice(target) });
-    }
-    choices.into_iter().filter_map(offer).collect()
-}
-
-/// True if every choice gives up writes, and the active region has the names and only needs a repair. The writes
-/// elsewhere are then less likely to be the clients'.
-fn is_stay_likeliest(assessment: &Assessment<'_>) -> bool {
-    let Assessment { member, ruling, .. } = assessment;
-    member.current_move().is_none()
-        && ruling.choice(ACTIVE).obstacle.is_none()
-        && member.others().all(|id| member.clients(id) == Clients::AtActive)
-        && member.others().all(|id| member[id].extra <= Writes::WithinRpo || member[id].lacks > Writes::WithinRpo)
-        && !ruling.choices.iter().any(|choice| choice.is_affordable())
-        && (member[ACTIVE].database == Database::Writable || member.is_fenced_by_daemon())
+    let circumstances = Circumstances {
+        serving: serving(inputs, now, assessment),
+        has_command_to_stay: stay_remedy(inputs, now, assessment).is_some(),
+        is_copy_being_overwritten: is_fuller_copy_being_overwritten(inputs, assessment),
+        is_active_full: Observed::new(inputs, now, assessment.direction(ACTIVE)).is_source_full(),
+        is_active_likely_to_fail: is_active_likely_to_fail(inputs, now, assessment),
+    };
+    offered_choices(member, &assessment.ruling, circumstances).into_iter().filter_map(offer).collect()
 }
 
 /// True if the active database has no room, or if this daemon's fence does not explain all that is down there.

@@ -136,7 +136,7 @@ impl Choices {
             let stranded = candidate.stranded.iter().copied().find(|other| *other != Stranded::Member(id));
             let splits_unit = stranded.is_some() || (own.region == ACTIVE && has_unit_left);
             let obstacle = match own.obstacle {
-                None | Some(Obstacle::Application) if splits_unit => Some(Obstacle::Member),
+                None | Some(Obstacle::Application | Obstacle::PartMissing) if splits_unit => Some(Obstacle::Member),
                 obstacle => obstacle,
             };
             let loss_of_others = candidate.losses.beside(member).unwrap_or(Writes::None);

@@ -3,11 +3,11 @@
 //! ```text
 //! servers, traffic ─┐
 //!                   ├─→ members ─→ situation ─→ choices ─→ decision ─→ duties ─→ record, or a run (run/placement)
-//! journal ──────────┘                              └─→ advice
+//! journal ──────────┘                              └─→ offers ─→ advice
 //! ```
 //!
 //! Read `member`, `situation`, `choices`, `decision` and `duties` in that order. They are pure, and know no clock, probe
-//! or text. `observe` builds the situation, and `advice` words the choices. `tests/sim/model_check` searches every
+//! or text. `observe` builds the situation, `offers` selects what people are shown, and `advice` words it. `tests/sim/model_check` searches every
 //! history of a small world.
 
 mod adoption;
@@ -19,6 +19,7 @@ pub(crate) mod decision;
 pub(crate) mod duties;
 pub(crate) mod member;
 pub(crate) mod observe;
+mod offers;
 pub(crate) mod record;
 mod serving;
 pub(crate) mod situation;

@@ -11,7 +11,8 @@ use crate::decide::placement::member::{ACTIVE, Clients, Control, RegionId, Traff
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::control::{can_adopt, take_control, unknown_epoch};
 use crate::decide::placement::observe::servers::Observed;
-use crate::decide::placement::serving::{Serving, serving};
+use crate::decide::placement::offers::Serving;
+use crate::decide::placement::serving::serving;
 use crate::decide::regions::stored::{active_directions, roles_after_move, store_roles, wake_at};
 use crate::decide::sizes::differences::compare_after_move;
 use crate::decide::state::ReportedConflict;

@@ -8,18 +8,10 @@ use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::writers::{
     has_source_failed_since_promotion, has_source_fallen_idle, is_source_in_use,
 };
+use crate::decide::placement::offers::Serving;
 use crate::decide::regions::stored::{Direction, last_move};
 use crate::model::Now;
 use crate::model::response::service_roles::PendingReason;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Serving {
-    /// No region serves, or only from a database that has gone backwards or was replaced.
-    Nowhere,
-    From(RegionId),
-    /// The evidence disagrees, and this region is the likeliest.
-    Probably(RegionId),
-}
 
 pub(super) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Serving {
     let member = &assessment.member;

@@ -136,6 +136,12 @@ impl Monitor {
             // predicts a large loss.
             return writes.trusted_until.and_then(|trusted_until| standby.lag_at(trusted_until)).ok_or_else(unmeasured);
         };
+        // Just after a restart, the primary may have answered only once. A standby beyond that position has either
+        // received later writes, or has a log of its own. Only a stream from the primary tells the two apart.
+        let is_detached = standby.facts.as_ref().is_some_and(|facts| facts.streaming == Some(false));
+        if is_detached && standby.streamed_at.is_none() && primary.facts_at.is_some() && received.proven() > end {
+            return Err(unmeasured());
+        }
         let until = primary.log_history.complete_until(received.proven()).ok_or_else(unmeasured)?;
         Ok((at, Lag { time: at.since(until), bytes: Some(end.saturating_sub(received.proven())) }))
     }

@@ -177,6 +177,11 @@ pub struct Impact {
     /// True if that loss is above the RPO and grows with the clock, because the primary may still take writes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub loss_grows: bool,
+    /// True if a primary is silent rather than seen to be stopped. Behind a partition it may take further writes, which
+    /// `loss` does not count.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_be_cut_off: bool,
     /// The servers that are promoted. A promotion cannot be undone.
     pub promotes: Vec<String>,
     /// The changes in their order, each with what it acts on.

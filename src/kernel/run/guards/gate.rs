@@ -26,6 +26,8 @@ const MAX_OBSERVATION_AGE: Duration = Duration::from_secs(1);
 /// Maximum wait for a requested probe result. A recovered server responds sooner, and a dead one must not cost its
 /// whole timeout.
 const REFRESH_TIMEOUT: Duration = Duration::from_millis(500);
+/// A change of the traffic that has waited for this long, as for a silent router, waits for a whole attempt instead.
+const BELATED_AFTER: Duration = Duration::from_secs(10);
 
 /// The result of evaluating a step's gate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,11 +80,19 @@ pub(crate) fn pass_gate(
         driver.asked_lost_at = (!requests.is_empty()).then_some(now.mono);
     }
     let unread = guards.unread_record();
+    // What has brought the router back may also have ended a partition, behind which the old primary has served all the
+    // time. An attempt that began before that still hangs, so only the next one can show those writes.
+    let is_belated = gate == Gate::BeforeTraffic && now.wall_of(wait.since).since(run.ready_at(index)) > BELATED_AFTER;
     let answer_due = |probe: &ProbeName| {
         let detector = guards.detector(probe)?;
         let asked_at = driver.asked_lost_at.filter(|_| is_lost(probe)).unwrap_or(wait.since);
         let is_record = unread.iter().any(|record| record.settings.name == *probe);
-        let timeout = if is_record { detector.settings.timeout.get().max(REFRESH_TIMEOUT) } else { REFRESH_TIMEOUT };
+        let attempt = detector.settings.timeout.get().max(REFRESH_TIMEOUT);
+        let timeout = match (is_belated && is_lost(probe), is_record) {
+            (true, _) => attempt * 2 + REFRESH_TIMEOUT,
+            (false, true) => attempt,
+            (false, false) => REFRESH_TIMEOUT,
+        };
         (detector.attempted_at() < Some(wait.since)).then_some(asked_at + timeout)
     };
     let refresh_ends = wait.requested.iter().filter_map(answer_due).max().unwrap_or(now.mono);

@@ -43,7 +43,7 @@ fn may_end(cx: &RunContext<'_>, now: Now, assessment: &Assessment<'_>, run: &Run
     };
     match ending {
         Ending::ActiveIsDown => true,
-        // A member with databases of its own cannot join the others without its run.
+        // A member with databases of its own needs its run until that has promoted them.
         Ending::UnitMoves => assessment
             .member
             .current_move()

@@ -241,7 +241,7 @@ pub(super) fn fence_old_side(cx: &mut RunContext<'_>, now: Now, assessment: &Ass
     // The wait grows with the run, so that a fence that keeps failing does not fill the journal.
     let is_due = last_try.is_none_or(|at| now.mono >= at + (at.since(started) / 2).max(FIRST_BACKOFF));
     if (is_seen_since || current.has_unfinished_fence) && is_due && ledger.active_run_of(&back.fence_lane()).is_none() {
-        let may_have_clients = matches!(assessment.member[ACTIVE].traffic, Traffic::Here | Traffic::Unknown);
+        let may_have_clients = assessment.member[ACTIVE].traffic != Traffic::Elsewhere;
         let needs_proof = may_have_clients && current.stage != MoveStage::Routed;
         let checks = if needs_proof { checks_of(cx, &run.plan) } else { Vec::new() };
         run_fence(cx, now, direction, back, checks);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::placement::decision::Ending;
 use crate::decide::placement::duties::{Action, Duties};
-use crate::decide::placement::member::{ACTIVE, Answer, Database, Run, Traffic};
+use crate::decide::placement::member::{ACTIVE, Answer, Database, Outage, OutageStage, Run, Traffic};
 use crate::decide::placement::observe::control::{forget_removed, track_control};
 use crate::decide::placement::observe::fences::forget_lifted_fence;
 use crate::decide::placement::observe::identity::{report_replaced_database, track_fuller_copy, track_identities};
@@ -22,7 +22,7 @@ use crate::decide::regions::stored::{Direction, active_directions, wake_at};
 use crate::decide::regions::target::aim_failover;
 use crate::decide::replication::evidence::record_first_failure;
 use crate::decide::sizes::differences::track_stray_clients;
-use crate::decide::worse_outage::{ask_again, page_new_faults, page_unobserved_parts};
+use crate::decide::worse_outage::{ask_again, page_new_faults, page_unobserved_parts, remind_of_refusal};
 use crate::model::{Importance, Now, Settings};
 use crate::run::context::RunContext;
 use crate::run::placement::ending::{end_run, skip_router_checks};
@@ -36,6 +36,11 @@ use crate::wording::ServiceFact;
 
 /// The interval at which the probe results that follow a run are read. An unchanged result causes no evaluation.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The time for which a router may be silent while all regions answer.
+const ROUTER_PATIENCE: Duration = Duration::from_mins(5);
+/// Minimum time between two pages about a silent router.
+const ROUTER_PAGE_INTERVAL: Duration = Duration::from_mins(15);
 
 /// The key under which a standby that has clients is announced once.
 const SERVING_STANDBY: &str = "serving_standby";
@@ -140,6 +145,11 @@ fn reconcile(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, dut
         page_new_faults(&mut cx.decide_context(), now, &assessment.directions);
     }
     page_unobserved_parts(&mut cx.decide_context(), now, &assessment.directions);
+    let is_refused = |outage: Outage| (outage.answer, outage.stage) == (Answer::Refused, OutageStage::Confirmed);
+    if assessment.member.outage.is_some_and(is_refused) && duties.action != Action::AskAgain {
+        remind_of_refusal(&mut cx.decide_context(), now, &assessment.directions);
+    }
+    page_silent_router(&mut cx.decide_context(), now, assessment);
     announce_serving_standby(&mut cx.decide_context(), now, assessment.direction(ACTIVE));
     for standby in assessment.member.others() {
         stop_stray_process(&mut cx.decide_context(), now, assessment.direction(standby), (&assessment.member, standby));
@@ -151,6 +161,27 @@ fn reconcile(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, dut
     if !awaits_operator(cx, now, assessment, duties) {
         act(cx, now, assessment, duties.action);
     }
+}
+
+/// Pages if a router stays silent outside an outage and a move, which have pages of their own.
+///
+/// Nothing else would show that a record was set back to a region that is lost, while the active one looks healthy. So
+/// with such a region it pages at once. Otherwise a router may well be away for a few minutes.
+fn page_silent_router(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>) {
+    let (first, member) = (assessment.direction(ACTIVE), &assessment.member);
+    let Some(since) = Observed::new(cx.inputs(), now, first).names().router_silent_since() else { return };
+    let has_paged =
+        cx.notifier.silent_router_paged_at.is_some_and(|at| at >= since || now.mono < at + ROUTER_PAGE_INTERVAL);
+    if has_paged || member.outage.is_some() || member.current_move().is_some() || member.is_in_window {
+        return;
+    }
+    let has_lost_region = member.others().any(|id| member[id].awaits_rejoin && !member[id].database.answers());
+    let due = if has_lost_region { since } else { since + ROUTER_PATIENCE };
+    if now.mono < due {
+        return wake_at(cx, first, due);
+    }
+    cx.notifier.silent_router_paged_at = Some(now.mono);
+    first.notify(cx, now, Importance::Page, ServiceFact::RouterIsSilent.of(first.service().as_str()));
 }
 
 fn announce_serving_standby(cx: &mut DecideContext<'_>, now: Now, first: Direction<'_>) {

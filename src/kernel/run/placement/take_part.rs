@@ -89,8 +89,12 @@ pub(crate) fn join_unit(cx: &mut RunContext<'_>, now: Now, direction: Direction<
     };
     let mut roles = roles_after_move(inputs, now, direction, None, &[]);
     roles.moved_by.clone_from(&unit.moved_by);
-    for (region, pending) in &mut roles.pending {
-        *pending = unit.pending.get(region).cloned().unwrap_or_default();
+    // The other member's progress says nothing about a database that only this one uses. That has yet to be fenced.
+    let lead = unit.moved_by.as_ref().and_then(|run| inputs.ledger.runs.get(run));
+    if lead.is_none_or(|lead| inputs.decider.units().covers(&lead.service, service)) {
+        for (region, pending) in &mut roles.pending {
+            *pending = unit.pending.get(region).cloned().unwrap_or_default();
+        }
     }
     compare_after_move(&mut cx.decide_context(), now, direction, direction.pair.switchover.as_ref());
     if store_roles(&mut cx.decide_context(), now, service, roles) {

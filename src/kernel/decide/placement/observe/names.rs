@@ -242,6 +242,14 @@ impl<'a> Names<'a> {
         })
     }
 
+    /// Returns the time since which the API of a router that has worked gives no answer at all.
+    pub(crate) fn router_silent_since(self) -> Option<MonoTime> {
+        let is_silent = |probe: &&Detector| {
+            probe.health() == Some(Health::Unknown) && has_fallen_silent(probe) && probe.is_api_silent()
+        };
+        self.probes().filter(is_silent).map(Detector::since).min()
+    }
+
     /// True if the probes for both regions have had no answer for as many attempts as it takes them to fall.
     pub(crate) fn has_no_answer(self) -> bool {
         self.probes().next().is_some() && self.probes().all(|probe| probe.health() == Some(Health::Unknown))

@@ -20,7 +20,8 @@ pub(super) fn progress(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -
 }
 
 /// Returns the roles of a member whose run has moved this service's databases to the direction's `to`, where they were
-/// last seen as primaries. The service has been left behind, or was added since.
+/// last seen as primaries. The service has been left behind, or was added since. If it has databases of its own too, it
+/// has arrived only once its own run has promoted them.
 pub(crate) fn arrived_member<'a>(inputs: Inputs<'a>, now: Now, direction: Direction<'_>) -> Option<&'a ServiceRoles> {
     let (units, roles, service) = (inputs.decider.units(), &inputs.ledger.roles, direction.service());
     if units.group_of(service).is_empty()
@@ -36,9 +37,12 @@ pub(crate) fn arrived_member<'a>(inputs: Inputs<'a>, now: Now, direction: Direct
     let progress = progress(inputs, now, direction);
     let arrived =
         progress.arrived.get_or_init(|| units.group_of(service).iter().filter(has_arrived).cloned().collect());
+    let has_promoted_own = || Observed::new(inputs, now, direction).were_all_targets_primaries();
     arrived
         .iter()
-        .filter(|other| units.covers(other, service))
+        .filter(|other| {
+            units.covers(other, service) || (!units.shares_only_traffic(other, service) && has_promoted_own())
+        })
         .filter_map(|other| roles.get(other))
         .find(|roles| roles.moved_at > moved_at)
 }

@@ -11,10 +11,9 @@ use crate::decide::placement::observe::servers::{Observed, missing_databases};
 use crate::decide::placement::observe::standing::standing;
 use crate::decide::placement::observe::writes::{Measurement, measure};
 use crate::decide::regions::stored::{Direction, last_move};
-use crate::detect::detector::Detector;
 use crate::journal::state::run::RunLedger;
 use crate::model::response::service_roles::{Consent, PendingReason};
-use crate::model::{Health, Now};
+use crate::model::{Health, Now, Symptom};
 
 /// Describes the direction's `to`. `directions` are the service's active directions.
 pub(super) fn observe_region(
@@ -100,7 +99,10 @@ fn fitness(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, application: 
 /// move would then give up writes of the others, and restore nothing.
 fn could_help_without_part(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {
     let missing = missing_databases(inputs, direction);
-    let is_up = |probe| inputs.monitor.detector(probe).and_then(Detector::health) == Some(Health::Up);
+    let is_up = |probe| {
+        let primary = inputs.monitor.detector(probe);
+        primary.is_some_and(|primary| primary.health() == Some(Health::Up) && !primary.has(Symptom::StorageFull))
+    };
     let pairs = direction.scenario.replication.iter();
     let lost: Vec<_> = pairs.filter(|pair| !pair.primary.as_ref().is_some_and(is_up)).collect();
     let restores_nothing = !lost.is_empty() && lost.iter().all(|pair| missing.contains(&pair.standby));

@@ -10,7 +10,9 @@ use crate::decide::regions::stored::{Direction, active_directions, last_run_end}
 use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::check_lineage;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{Condition, Epoch, Health, MonoTime, Now, ProbeName, RegionName, Role, ServiceName, Symptom};
+use crate::model::{
+    CauseKind, Condition, Epoch, Health, MonoTime, Now, ProbeName, RegionName, Role, ServiceName, Symptom,
+};
 use crate::wording::placement::ForeignRecord;
 
 /// Returns the state that a database's probe has reported since `since`.
@@ -180,6 +182,11 @@ impl<'a> Observed<'a> {
         self.targets().any(|target| target.role() == Some(Role::Primary))
     }
 
+    /// True if every database in `to` was a primary at its last answer.
+    pub(crate) fn were_all_targets_primaries(self) -> bool {
+        self.targets().all(|target| target.role() == Some(Role::Primary))
+    }
+
     /// True if every database in `to` has answered its last attempt, although it may not count as up yet.
     pub(crate) fn is_target_responding(self) -> bool {
         self.targets().all(Detector::is_responding)
@@ -223,6 +230,14 @@ impl<'a> Observed<'a> {
     /// True if a database in `from` is down, or cannot be observed any more.
     pub(crate) fn is_source_lost(self) -> bool {
         self.sources().any(|source| matches!(source.health(), Some(Health::Down | Health::Unknown)))
+    }
+
+    /// True if a database in `from` is down by its silence alone. One that refuses connections is not cut off.
+    pub(crate) fn may_source_be_cut_off(self) -> bool {
+        self.sources().any(|source| {
+            source.is_out_of_reach()
+                && matches!(source.latest_cause(), Some(CauseKind::Timeout | CauseKind::Unreachable))
+        })
     }
 
     /// True if no probe gets a connection to the databases in `from`, or to their agents and providers.

@@ -241,10 +241,9 @@ fn standby_on_diverged_timeline_is_not_promoted() {
     assert!(sim.latest_run("failover").is_none() && pages(&sim, NoticeKind::Holding)[0].contains("diverged"));
 }
 
-/// A known fault of the engine, found by seed 7267. It takes a second observation of the primary to show that the
-/// standby is ahead of it. Until then, a standby that has never streamed counts as having every write.
+/// It takes a second observation of the primary to show that the standby is ahead of it.
 #[test]
-fn known_fault_diverged_standby_is_promoted_just_after_a_restart() {
+fn diverged_standby_is_not_promoted_just_after_a_restart() {
     let mut world = World::new();
     world.diverge_standby();
     let mut sim = Simulation::new(Setup::default(), world);
@@ -253,8 +252,7 @@ fn known_fault_diverged_standby_is_promoted_just_after_a_restart() {
     sim.run_for(1);
     sim.world.set_region(EAST, false);
     sim.run_for(30);
-    let broken = sim.violation.map(|violation| violation.promise);
-    assert_eq!(broken, Some("S17"), "if the fault is fixed, assert that no failover starts");
+    assert!(sim.violation.is_none() && sim.latest_run("failover").is_none());
 }
 
 #[test]
