@@ -8,7 +8,7 @@ use rusqlite::Connection;
 use sha2::{Digest, Sha256};
 
 use super::schema::{self, to_sql_int};
-use kernel::journal::encoding::{parse_record, stored_json};
+use kernel::model::encoding::{parse_record, stored_json};
 use kernel::model::{Epoch, JournalEntry, JournalRecord, WallTime};
 use providers::sdk::hex;
 use providers::sdk::traits::JournalError;

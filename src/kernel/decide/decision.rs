@@ -14,10 +14,10 @@ use crate::decide::guards::guard::GuardContext;
 use crate::decide::guards::target::{StandbyApplication, lacks_only_application, member_loss_hold, target_guards_with};
 use crate::decide::outlook::predict_outlook;
 use crate::decide::placement::advice::{advise, cost_of, with_other_choices};
-use crate::decide::placement::member::{ACTIVE, Database, OutageStage, Replication, Router, Writes};
 use crate::decide::placement::observe::fault::{lossless_plan, unproven_benefit};
 use crate::decide::placement::observe::servers::awaits_any_result;
 use crate::decide::placement::observe::{Assessment, assess};
+use crate::decide::placement::service_state::{ACTIVE, Database, OutageStage, Replication, Router, Writes};
 use crate::decide::policy::{effective_mode, plan_duration};
 use crate::decide::regions::source::check_overwrite;
 use crate::decide::regions::stored::Direction;
@@ -333,11 +333,11 @@ pub(crate) fn announce(
 fn is_move_possible_again(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, reason: &Hold) -> bool {
     let Hold::AlreadyRun { run, left: false } = reason else { return false };
     let Some(run) = inputs.ledger.runs.get(run).filter(|run| run.abort.is_some()) else { return false };
-    let Some(Assessment { member, ruling, .. }) = assess(inputs.settings, inputs, now, &scenario.service) else {
+    let Some(Assessment { member, decision, .. }) = assess(inputs.settings, inputs, now, &scenario.service) else {
         return false;
     };
-    let Some((outage, target)) = member.outage.zip(ruling.target) else { return false };
-    let choice = ruling.choice(target);
+    let Some((outage, target)) = member.outage.zip(decision.target) else { return false };
+    let choice = decision.choice(target);
     let is_open = choice.is_affordable() || (choice.obstacle.is_none() && !member[ACTIVE].database.answers());
     let is_standby_back = run.may_have_promoted() && member[target].replication == Replication::FromActive;
     is_open

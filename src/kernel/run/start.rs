@@ -2,10 +2,10 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
-use crate::decide::placement::member::{Database, Traffic};
 use crate::decide::placement::observe::control::take_control;
 use crate::decide::placement::observe::fault::lossless_plan;
 use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::service_state::{Database, Traffic};
 use crate::decide::regions::all_active::{open_healthy_regions, size_for_load};
 use crate::decide::regions::stored::{Direction, is_standby_run};
 use crate::journal::state::incident::Incident;

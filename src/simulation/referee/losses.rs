@@ -51,8 +51,7 @@ pub(super) fn settled(scene: Scene<'_>) -> Vec<(ServerId, Writes)> {
 /// Returns what a former primary has taken while its fence could not work. It is stranded, and saved when that rejoins.
 pub(super) fn stranded(scene: Scene<'_>) -> Vec<(ServerId, Writes)> {
     let databases = &scene.world.databases;
-    let has_moved = scene.engine.ledger().roles.get(&scene.service.name).is_some_and(|roles| roles.moved_by.is_some());
-    if !has_moved || !scene.has_failed_to_fence() {
+    if !scene.has_failed_to_fence() || !scene.has_been_moved() {
         return Vec::new();
     }
     let servers = scene.service.regions().flat_map(|region| scene.server_ids(region));

@@ -217,7 +217,8 @@ impl<'s> Scene<'s> {
             matches!(run.purpose, Purpose::TwoPrimaries { .. })
                 && scenario.is_some_and(|scenario| self.unit().any(|member| member.service.name == scenario.service))
         };
-        let mut runs = self.engine.ledger().runs.newest(None);
+        let ledger = self.engine.ledger();
+        let mut runs = ledger.runs.newest(None);
         self.own.had_one_primary_at < self.world.now
             && runs.find(|run| is_own_fence(run)).is_some_and(|run| !matches!(run.ended, Some((RunResult::Done, _))))
     }
@@ -230,10 +231,20 @@ impl<'s> Scene<'s> {
 
     /// True if a move that the daemon has finished left this server, and a person has since set a record back to it.
     pub(super) fn is_left_by_move(self, server: ServerId) -> bool {
-        let roles = self.engine.ledger().roles.get(&self.service.name).filter(|roles| roles.moved_by.is_some());
         let place = self.world.databases[server].place();
-        roles.is_some_and(|roles| roles.active.as_str() != place)
-            && self.own.set_back_to.is_some_and(|region| self.name(region).as_str() == place)
+        let placement = self.memory.shown.as_ref().and_then(|status| status.placement(&self.service.name));
+        self.own.set_back_to.is_some_and(|region| self.name(region).as_str() == place)
+            && placement.is_some_and(|placement| placement.active.as_str() != place)
+            && self.has_been_moved()
+    }
+
+    /// True if the daemon has finished a move of the service.
+    pub(super) fn has_been_moved(self) -> bool {
+        let ledger = self.engine.ledger();
+        let mut runs = ledger.runs.newest(None);
+        runs.any(|run| {
+            run.service == self.service.name && is_move(&run) && matches!(run.ended, Some((RunResult::Done, _)))
+        })
     }
 
     /// True if a database in the region replicates from the server.

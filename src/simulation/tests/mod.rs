@@ -102,6 +102,11 @@ fn returned_regions_rejoin_on_the_evidence_of_switches_and_epochs() {
 }
 
 #[test]
+fn services_that_share_only_some_databases_stay_together() {
+    assert_passes(&path("src/simulation/tests/partly_shared.test.toml"));
+}
+
+#[test]
 fn move_without_a_database_is_offered_only_if_it_could_help() {
     let model = fixture("parts.toml");
     let pages = |given, text| run_one(&model, given, &format!("pager is paged about {text}")).unwrap().passed;

@@ -4,7 +4,7 @@ use super::client::keys::Keys;
 use super::client::wire::{KeyValue, Op, Txn};
 use super::client::{EtcdClient, EtcdError};
 use crate::store::chain::{Row, RowError, Tail, verify_row};
-use kernel::journal::encoding::parse_record;
+use kernel::model::encoding::parse_record;
 use kernel::model::{JournalFormat, JournalRecord, WallTime};
 
 /// The newest journal schema version that this release reads and writes. A member that supports only an older version

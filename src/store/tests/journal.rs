@@ -99,7 +99,7 @@ fn first_record_of_a_newer_format_raises_the_schema() {
         (r#"{"kind":"paused","by":"ana"}"#, "5"),
     ];
     for (seq, (json, expected)) in (1..).zip(steps) {
-        let record = kernel::journal::encoding::parse_record(seq, kernel::model::WallTime::default(), json).unwrap();
+        let record = kernel::model::encoding::parse_record(seq, kernel::model::WallTime::default(), json).unwrap();
         journal.append(&[record]).unwrap();
         assert_eq!(version(), expected, "{json}");
     }

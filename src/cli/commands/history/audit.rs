@@ -12,7 +12,7 @@ use crate::cli::options::Global;
 use crate::cli::render::style::{Style, Tone, render_table, sanitize};
 use crate::store;
 use kernel::journal::anchor::{Anchor, AnchorStatus, verify_anchors};
-use kernel::journal::encoding::kind_and_details;
+use kernel::model::encoding::kind_and_details;
 use kernel::model::{JournalEntry, JournalRecord};
 
 /// What an auditor asks.

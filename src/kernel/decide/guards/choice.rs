@@ -7,10 +7,10 @@ use crate::decide::guards::target::{StandbyApplication, fitness_guards, member_l
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::choices::Stranded;
 use crate::decide::placement::decision::{Objection, failover_objection};
-use crate::decide::placement::duties::has_cheaper_remedy;
-use crate::decide::placement::member::ACTIVE;
 use crate::decide::placement::observe::servers::foreign_record;
 use crate::decide::placement::observe::{Assessment, assess};
+use crate::decide::placement::service_state::ACTIVE;
+use crate::decide::placement::work::has_cheaper_remedy;
 use crate::decide::policy::time_to_decide;
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::model::indexes::ScenarioIndex;
@@ -25,7 +25,7 @@ pub(crate) fn choice_guard(cx: GuardContext<'_>, index: ScenarioIndex) -> Option
     let assessment = assess(inputs.settings, inputs, now, &scenario.service)?;
     assessment.target_of(direction)?;
     let allowed = current_authorization(inputs, now, scenario, incident).and_then(|given| given.allow_data_loss);
-    if has_cheaper_remedy(&assessment.member, &assessment.ruling) {
+    if has_cheaper_remedy(&assessment.member, &assessment.decision) {
         let remaining = time_to_decide(inputs, now, scenario, incident);
         let until = now.wall + remaining;
         return Some(Guard::timed(GuardName::Choice, now.mono, Some(now.mono + remaining), || Hold::Confirming {
@@ -44,7 +44,7 @@ pub(crate) fn objection_hold(
     allowed: Option<HumanDuration>,
 ) -> Option<Hold> {
     let (active, to) = (assessment.name(ACTIVE), assessment.target_of(direction)?);
-    Some(match failover_objection(&assessment.member, assessment.ruling.choice(to))? {
+    Some(match failover_objection(&assessment.member, assessment.decision.choice(to))? {
         Objection::RouterFails => Veto::RouterFails { active }.into(),
         Objection::RecordLeadsElsewhere => {
             Hold::Vetoed { condition: foreign_record(inputs, now, direction)?.to_string() }
@@ -71,7 +71,7 @@ pub(super) fn stranded_hold(
     direction: Direction<'_>,
 ) -> Option<Hold> {
     let (unit, to) = (&assessment.unit, &direction.pair.to);
-    let (service, reason) = match assessment.ruling.choice(assessment.target_of(direction)?).stranded? {
+    let (service, reason) = match assessment.decision.choice(assessment.target_of(direction)?).stranded? {
         Stranded::Apart => unit.apart.as_ref().map(|(service, home)| (service, Unfitness::RunsIn(home.clone())))?,
         Stranded::Member(id) => {
             let (service, _) = unit.ids.iter().find(|(_, own)| **own == id)?;

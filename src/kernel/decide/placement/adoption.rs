@@ -1,18 +1,18 @@
 //! Finds the region to which people have moved a unit. It is adopted for all members, or for none.
 
 use crate::decide::placement::choices::{Choice, Choices};
-use crate::decide::placement::member::{
-    ACTIVE, Clients, Control, Data, Database, Member, Place, RegionId, Standing, Traffic, Writes,
+use crate::decide::placement::service_state::{
+    ACTIVE, Clients, Control, Data, Database, RegionId, ServiceState, Succession, Traffic, UnitRegionId, Writes,
 };
-use crate::decide::placement::situation::{MemberId, Situation};
+use crate::decide::placement::situation::{ServiceId, Situation};
 
-pub(super) fn adopted_place(situation: &Situation, choices: &Choices) -> Option<Place> {
-    let is_free = |member: &Member| member.control == Control::Ours && member.current_move().is_none();
+pub(super) fn adopted_place(situation: &Situation, choices: &Choices) -> Option<UnitRegionId> {
+    let is_free = |member: &ServiceState| member.control == Control::Ours && member.current_move().is_none();
     if situation.ongoing.is_some() || !situation.members.iter().all(is_free) {
         return None;
     }
     choices.places().find(|place| {
-        let region_of = |id: MemberId| situation.member(id).region_at(*place).filter(|region| *region != ACTIVE);
+        let region_of = |id: ServiceId| situation.member(id).region_at(*place).filter(|region| *region != ACTIVE);
         let has_moved = |id| {
             region_of(id).is_some_and(|region| was_moved_to(situation.member(id), region, &choices.of(situation, id)))
         };
@@ -22,25 +22,25 @@ pub(super) fn adopted_place(situation: &Situation, choices: &Choices) -> Option<
 }
 
 /// True if the member's databases have been moved with another's, and its clients can no longer write where they are.
-fn has_only_databases_in(member: &Member, id: RegionId) -> bool {
+fn has_only_databases_in(member: &ServiceState, id: RegionId) -> bool {
     is_new_primary(member, id)
         && matches!(member[ACTIVE].database, Database::Down | Database::Fenced | Database::Standby)
 }
 
-fn is_new_primary(member: &Member, id: RegionId) -> bool {
+fn is_new_primary(member: &ServiceState, id: RegionId) -> bool {
     let region = member[id];
     region.database == Database::Writable
         && !region.is_partly_promoted
-        && region.standing == Standing::Current
+        && region.succession == Succession::Current
         && region.data <= Data::Tested
 }
 
 /// True if people have moved the service to this region, and the daemon can follow them.
-fn was_moved_to(member: &Member, id: RegionId, choices: &[Choice]) -> bool {
+fn was_moved_to(member: &ServiceState, id: RegionId, choices: &[Choice]) -> bool {
     let (active, region) = (member[ACTIVE], member[id]);
     let has_traffic = member.clients(id) == Clients::AtOther;
     let is_rival = |other: RegionId| {
-        let is_fuller_too = member[other].data == Data::Fuller && region.data == Data::Fuller;
+        let is_fuller_too = member[other].data == Data::AheadOfActive && region.data == Data::AheadOfActive;
         member[other].traffic == Traffic::Here
             || (member.writes_only_in(other, id) > Writes::WithinRpo && !is_fuller_too)
     };

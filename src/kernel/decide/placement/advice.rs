@@ -8,17 +8,17 @@ use crate::decide::deadline::loss_near_rpo;
 use crate::decide::guards::target::{data_loss_hold, member_loss_hold};
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::choices::{Choice, Obstacle};
-use crate::decide::placement::duties::Conflict;
-use crate::decide::placement::member::{
-    ACTIVE, Application, Data, Database, Fitness, Member, MoveStage, Pace, RegionId, Replication, Router, Traffic,
-    Writes,
-};
 use crate::decide::placement::observe::control::{other_daemon, unknown_epoch};
 use crate::decide::placement::observe::fences::{fencing_move, only_makes_read_only};
 use crate::decide::placement::observe::servers::{Observed, missing_databases};
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::offers::{Circumstances, Serving, offered_choices};
+use crate::decide::placement::service_state::{
+    ACTIVE, Application, Data, Database, Fitness, MoveProgress, MoveStage, RegionId, Replication, Router, ServiceState,
+    Traffic, Writes,
+};
 use crate::decide::placement::serving::serving;
+use crate::decide::placement::work::Conflict;
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::source::check_source;
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
@@ -106,7 +106,7 @@ pub(crate) fn alternatives(inputs: Inputs<'_>, now: Now, run: &RunLedger) -> Adv
     let is_finishing = || {
         assess(inputs.settings, inputs, now, &run.service).is_some_and(|Assessment { member, .. }| {
             member.current_move().is_some_and(|current| {
-                (current.stage, current.pace) == (MoveStage::Routed, Pace::Advancing)
+                (current.stage, current.progress) == (MoveStage::Routed, MoveProgress::Advancing)
                     && run.has_routed()
                     && !current.is_ending
                     && member.router == Router::Works
@@ -136,23 +136,23 @@ pub(crate) fn with_alternatives<'a>(inputs: Inputs<'_>, now: Now, run: &RunLedge
         let (member, service, active) = (&assessment.member, run.service.clone(), assessment.name(ACTIVE).clone());
         let to = member.current_move()?.to;
         // Its application may need longer to start than its database.
-        let stay = assessment.ruling.choice(ACTIVE);
+        let stay = assessment.decision.choice(ACTIVE);
         let has_fuller_side = matches!(member[ACTIVE].database, Database::Writable | Database::Fenced)
             && member.has_clients(ACTIVE)
             && member[to].lacks > Writes::WithinRpo
             && stay.is_offered()
-            && stay.loss <= assessment.ruling.choice(to).loss;
-        let is_best = assessment.ruling.choices.first() == Some(&stay) && stay.obstacle.is_none();
+            && stay.loss <= assessment.decision.choice(to).loss;
+        let is_best = assessment.decision.choices.first() == Some(&stay) && stay.obstacle.is_none();
         // With the old database gone, even a costly choice does more than a retry.
         let helps =
             |other: Choice| other.is_affordable() || (other.obstacle.is_none() && !member[ACTIVE].database.answers());
         let is_other_choice_first = || {
             first_offer(inputs, now, &assessment)
-                .is_some_and(|first| first != to && helps(assessment.ruling.choice(first)))
+                .is_some_and(|first| first != to && helps(assessment.decision.choice(first)))
         };
         if is_best && member.serves(ACTIVE) {
             Some(ReasonToStay::ActiveServes { service, active })
-        } else if is_best && assessment.ruling.choice(to).obstacle == Some(Obstacle::Router) {
+        } else if is_best && assessment.decision.choice(to).obstacle == Some(Obstacle::Router) {
             Some(ReasonToStay::RouterFails { service, active })
         } else if has_fuller_side && first_offer(inputs, now, &assessment) == Some(ACTIVE) {
             Some(ReasonToStay::ActiveHasMore { service, active })
@@ -182,7 +182,7 @@ pub(crate) fn conflict_report(
                 Some(ACTIVE) if !member[ACTIVE].database.can_serve() => {
                     format!("{service}@{}", assessment.name(ACTIVE))
                 }
-                _ => assessment.direction(assessment.ruling.target.unwrap_or(ACTIVE)).scenario.failover_name(),
+                _ => assessment.direction(assessment.decision.target.unwrap_or(ACTIVE)).scenario.failover_name(),
             },
             second_primary: member
                 .others()
@@ -192,7 +192,7 @@ pub(crate) fn conflict_report(
                 .into_iter()
                 .map(|(_, offer)| offer)
                 .next()
-                .filter(|offer| match (member.outage, assessment.ruling.target) {
+                .filter(|offer| match (member.outage, assessment.decision.target) {
                     (None, Some(target)) => {
                         is_stay_contested(member) && allowance(inputs, now, assessment, target).is_some()
                     }
@@ -245,7 +245,7 @@ pub(super) fn offers_discard(inputs: Inputs<'_>, now: Now, assessment: &Assessme
 }
 
 /// True if a command to stay in the active region has anything to do.
-pub(crate) fn is_stay_contested(member: &Member) -> bool {
+pub(crate) fn is_stay_contested(member: &ServiceState) -> bool {
     let is_rival = |id: RegionId| member[id].database == Database::Writable || member[id].traffic == Traffic::Here;
     !member[ACTIVE].database.can_serve()
         || member.current_move().is_some()
@@ -330,7 +330,7 @@ fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<(Reg
         is_active_full: Observed::new(inputs, now, assessment.direction(ACTIVE)).is_source_full(),
         is_active_likely_to_fail: is_active_likely_to_fail(inputs, now, assessment),
     };
-    offered_choices(member, &assessment.ruling, circumstances).into_iter().filter_map(offer).collect()
+    offered_choices(member, &assessment.decision, circumstances).into_iter().filter_map(offer).collect()
 }
 
 /// True if the active database has no room, or if this daemon's fence does not explain all that is down there.
@@ -347,7 +347,8 @@ fn is_active_likely_to_fail(inputs: Inputs<'_>, now: Now, assessment: &Assessmen
 
 fn is_fuller_copy_being_overwritten(inputs: Inputs<'_>, assessment: &Assessment<'_>) -> bool {
     let member = &assessment.member;
-    let fuller = member.others().filter(|id| member[*id].data == Data::Fuller).map(|id| assessment.direction(id));
+    let fuller =
+        member.others().filter(|id| member[*id].data == Data::AheadOfActive).map(|id| assessment.direction(id));
     fuller
         .flat_map(|own| own.sharing(inputs.settings, inputs).chain([own]))
         .filter_map(|direction| direction.active_run(inputs.ledger))
@@ -381,8 +382,9 @@ fn stay_remedy(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Opt
     let member = &assessment.member;
     let can_rejoin = |id: RegionId| {
         let region = member[id];
-        let is_apart =
-            region.database.takes_writes() || region.data == Data::Fuller || region.replication == Replication::None;
+        let is_apart = region.database.takes_writes()
+            || region.data == Data::AheadOfActive
+            || region.replication == Replication::None;
         let direction = assessment.direction(id);
         is_apart
             && region.database.answers()
@@ -391,7 +393,7 @@ fn stay_remedy(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Opt
     };
     let has_all_traffic = member.others().all(|id| member[id].traffic != Traffic::Here);
     if member.run.is_none() && has_all_traffic && member.others().any(can_rejoin) {
-        let has_lost_data = member.others().any(|id| member[id].data == Data::Fuller);
+        let has_lost_data = member.others().any(|id| member[id].data == Data::AheadOfActive);
         return Some(Remedy::Reprotect { discard: has_lost_data });
     }
     is_stay_contested(member).then(|| failover(inputs, now, assessment, ACTIVE))
@@ -417,7 +419,7 @@ fn allowance(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, region: 
     let elsewhere = member.others().map(|id| assessment.amount_only_in(id, region)).max().unwrap_or(Amount::None);
     if elsewhere != Amount::None
         || member.others().any(is_taken)
-        || assessment.ruling.choice(region).obstacle == Some(Obstacle::PartMissing)
+        || assessment.decision.choice(region).obstacle == Some(Obstacle::PartMissing)
     {
         return Some(open_ended(assessment.loss(region)));
     }
@@ -427,7 +429,7 @@ fn allowance(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, region: 
     // What was accepted for a move there does not count for the one that replaces it.
     let is_replacing =
         member.current_move().is_some() && member_loss_hold(inputs, now, assessment.direction(region), None).is_some();
-    if is_replacing || assessment.ruling.choice(region).loss_of_others > Writes::WithinRpo {
+    if is_replacing || assessment.decision.choice(region).loss_of_others > Writes::WithinRpo {
         return Some(open_ended(assessment.loss(region)));
     }
     let (scenario, takes_writes) =

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::decide::placement::member::Writes;
+use crate::decide::placement::service_state::Writes;
 use crate::model::HumanDuration;
 
 /// An amount of writes, as the time in which they were acknowledged.

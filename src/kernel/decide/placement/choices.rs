@@ -1,9 +1,10 @@
 //! The regions from which a unit could serve, each with its obstacle and its cost. Staying is one of them.
 
-use crate::decide::placement::member::{
-    ACTIVE, Clients, Data, Database, Fitness, Member, Pace, Place, Region, RegionId, Router, Standing, Traffic, Writes,
+use crate::decide::placement::service_state::{
+    ACTIVE, Clients, Data, Database, Fitness, MoveProgress, Region, RegionId, Router, ServiceState, Succession,
+    Traffic, UnitRegionId, Writes,
 };
-use crate::decide::placement::situation::{Losses, MemberId, Phase, Situation};
+use crate::decide::placement::situation::{Losses, Phase, ServiceId, Situation};
 
 /// To serve from one region, as it concerns one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +21,7 @@ pub(crate) struct Choice {
 /// A service that a move would take down, or must not take along.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stranded {
-    Member(MemberId),
+    Member(ServiceId),
     /// The one that serves from yet another region.
     Apart,
 }
@@ -81,25 +82,27 @@ pub(crate) struct Choices(Vec<Candidate>);
 
 #[derive(Clone, Debug)]
 struct Candidate {
-    place: Place,
+    place: UnitRegionId,
     stranded: Vec<Stranded>,
     losses: Losses<Writes>,
     order: Order,
 }
 
-/// What orders the choices. Each field is that of the member for which it is worst.
+/// What orders the choices: the first field in which two differ decides. Each field is that of the member for which it
+/// is worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Order {
-    /// Of the members that are down, it is enough to help one.
+    /// What stands in the way. If several members are down, a region counts as open once it helps one of them.
     hindrance: Hindrance,
-    /// One fuller copy counts, unless another member has no true copy there.
+    /// A region with data that the active one has lost comes first, unless another member has no true copy there.
     data: Data,
     exceeds_rpo: bool,
+    /// The number of members that could not serve there.
     left_down: usize,
     /// Beyond the RPO, the exact amount matters more than what follows.
     excess: (Writes, Option<usize>),
     loss: Writes,
-    standing: Standing,
+    succession: Succession,
     was_tried: bool,
     needs_promotion: bool,
     lacks_clients: bool,
@@ -115,14 +118,15 @@ impl Choices {
         Self(candidates)
     }
 
-    pub(crate) fn places(&self) -> impl Iterator<Item = Place> {
+    pub(crate) fn places(&self) -> impl Iterator<Item = UnitRegionId> {
         self.0.iter().map(|candidate| candidate.place)
     }
 
     /// Returns them with the obstacles of one member. Those that would not help it come last.
-    pub(crate) fn of(&self, situation: &Situation, id: MemberId) -> Vec<Choice> {
+    pub(crate) fn of(&self, situation: &Situation, id: ServiceId) -> Vec<Choice> {
         let member = situation.member(id);
-        // The name that would be taken back is serving the other service.
+        // Another service of the unit serves from elsewhere, and a name that both use has followed it. To stay would
+        // take that name back, and so take the other service down.
         let has_name_left = situation
             .apart
             .and_then(|place| member.region_at(place))
@@ -154,7 +158,7 @@ fn candidate(situation: &Situation, working: &[bool], rank: usize) -> Option<Can
         members.iter().map(|member| Some(own_choice(member, member.region_at(place)?))).collect();
     let present = || members.iter().zip(&choices).filter_map(|(member, choice)| Some((member, (*choice)?)));
     let regions = || present().map(|(member, choice)| member[choice.region]);
-    let hindrance_of = |id: MemberId| choices[id.0].map_or(Hindrance::Total, Choice::hindrance);
+    let hindrance_of = |id: ServiceId| choices[id.0].map_or(Hindrance::Total, Choice::hindrance);
     let stranded = stranded(situation, working, place);
     let hindrance = match situation.ids().filter(|id| !working[id.0]).map(hindrance_of).min() {
         Some(least) if stranded.is_empty() => least,
@@ -163,7 +167,7 @@ fn candidate(situation: &Situation, working: &[bool], rank: usize) -> Option<Can
     };
     let loss = present().map(|(_, choice)| choice.loss).max()?;
     let has_other_data = |region: &Region| {
-        region.data > Data::Service || (region.data == Data::Fuller && region.database != Database::Down)
+        region.data > Data::Service || (region.data == Data::AheadOfActive && region.database != Database::Down)
     };
     let order = Order {
         hindrance,
@@ -172,7 +176,7 @@ fn candidate(situation: &Situation, working: &[bool], rank: usize) -> Option<Can
         excess: (loss.max(Writes::WithinRpo), (loss == Writes::BeyondRpo).then_some(rank)),
         left_down: situation.ids().filter(|id| hindrance_of(*id) != Hindrance::None).count(),
         loss,
-        standing: regions().map(|region| region.standing).max()?,
+        succession: regions().map(|region| region.succession).max()?,
         was_tried: regions().any(|region| region.was_tried),
         needs_promotion: regions().any(|region| !matches!(region.database, Database::Writable | Database::Fenced)),
         lacks_clients: present().any(|(member, choice)| !member.has_clients(choice.region)),
@@ -182,9 +186,10 @@ fn candidate(situation: &Situation, working: &[bool], rank: usize) -> Option<Can
     Some(Candidate { place, stranded, losses, order })
 }
 
-/// A member that is down already has nothing to lose, and must not keep the others down.
-fn stranded(situation: &Situation, working: &[bool], place: Place) -> Vec<Stranded> {
-    let is_stranded = |id: &MemberId| {
+/// Returns the services that a move to `place` would take down. A member that is down already is not among them: it has
+/// nothing to lose, and must not keep the others down.
+fn stranded(situation: &Situation, working: &[bool], place: UnitRegionId) -> Vec<Stranded> {
+    let is_stranded = |id: &ServiceId| {
         let member = situation.member(*id);
         match member.region_at(place).map(|region| member[region].fitness) {
             Some(Fitness::Ready) => false,
@@ -198,12 +203,12 @@ fn stranded(situation: &Situation, working: &[bool], place: Place) -> Vec<Strand
 }
 
 /// Returns what the member's own parts say about a region.
-pub(crate) fn own_choice(member: &Member, region: RegionId) -> Choice {
+pub(crate) fn own_choice(member: &ServiceState, region: RegionId) -> Choice {
     let loss = member.all().map(|holder| member.writes_only_in(holder, region)).max().unwrap_or(Writes::None);
     Choice { region, obstacle: obstacle(member, region), loss, loss_of_others: Writes::None, stranded: None }
 }
 
-fn obstacle(member: &Member, id: RegionId) -> Option<Obstacle> {
+fn obstacle(member: &ServiceState, id: RegionId) -> Option<Obstacle> {
     let region = member[id];
     // A database that refuses writes, a part to repair, or our own stop explains a failing application.
     let is_explained = !region.database.can_serve()
@@ -225,7 +230,7 @@ fn obstacle(member: &Member, id: RegionId) -> Option<Obstacle> {
 
 /// True if the region is of use only once the traffic has moved. When the active database is gone there is nobody to
 /// cut off, so one standby is promoted while the router recovers.
-fn needs_router(member: &Member, id: RegionId) -> bool {
+fn needs_router(member: &ServiceState, id: RegionId) -> bool {
     let has_database_to_lose =
         matches!(member[ACTIVE].database, Database::Writable | Database::Unspecified) || member.is_fenced_by_daemon();
     let is_other_promoted = member
@@ -236,7 +241,8 @@ fn needs_router(member: &Member, id: RegionId) -> bool {
         && (id == ACTIVE || has_database_to_lose || is_other_promoted)
 }
 
-fn is_stuck(member: &Member, id: RegionId) -> bool {
-    let is_troubled = |pace| matches!(pace, Pace::Stuck | Pace::Overdue | Pace::TargetLost);
-    member.current_move().is_some_and(|current| current.to == id && is_troubled(current.pace)) && !member.serves(id)
+fn is_stuck(member: &ServiceState, id: RegionId) -> bool {
+    let is_troubled =
+        |progress| matches!(progress, MoveProgress::Stuck | MoveProgress::Overdue | MoveProgress::TargetLost);
+    member.current_move().is_some_and(|current| current.to == id && is_troubled(current.progress)) && !member.serves(id)
 }

@@ -5,8 +5,8 @@ use std::sync::{Arc, OnceLock};
 
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::decision::{Decision, decide};
-use crate::decide::placement::member::{Member, Place};
-use crate::decide::placement::situation::{Losses, MemberId, Situation, UnitMove};
+use crate::decide::placement::service_state::{ServiceState, UnitRegionId};
+use crate::decide::placement::situation::{Losses, ServiceId, Situation, UnitMove};
 use crate::model::{MonoTime, RegionName, ServiceName};
 
 /// What was read about a member beside its parts.
@@ -31,23 +31,23 @@ impl Reading {
 pub(crate) struct DecidedUnit {
     pub(crate) situation: Situation,
     pub(crate) decision: Decision,
-    pub(crate) ids: BTreeMap<ServiceName, MemberId>,
+    pub(crate) ids: BTreeMap<ServiceName, ServiceId>,
     /// The service and the region behind [`Situation::apart`].
     pub(crate) apart: Option<(ServiceName, RegionName)>,
     pub(super) readings: Vec<Reading>,
     /// The active region's writes that each place lacks.
-    pub(super) lacks: BTreeMap<Place, Losses<Amount>>,
+    pub(super) lacks: BTreeMap<UnitRegionId, Losses<Amount>>,
     /// The writes of each place that the active region lacks.
-    pub(super) extra: BTreeMap<Place, Losses<Amount>>,
+    pub(super) extra: BTreeMap<UnitRegionId, Losses<Amount>>,
 }
 
 impl DecidedUnit {
     /// Returns the number that the next member gets.
-    pub(super) fn next_id(&self) -> MemberId {
-        MemberId(self.readings.len())
+    pub(super) fn next_id(&self) -> ServiceId {
+        ServiceId(self.readings.len())
     }
 
-    pub(super) fn add(&mut self, service: &ServiceName, (member, reading): (Member, Reading)) {
+    pub(super) fn add(&mut self, service: &ServiceName, (member, reading): (ServiceState, Reading)) {
         self.ids.insert(service.clone(), self.next_id());
         self.situation.members.push(member);
         self.readings.push(reading);
@@ -55,7 +55,7 @@ impl DecidedUnit {
 
     /// Completes the situation from its members, and decides.
     pub(crate) fn decide(&mut self) {
-        let mut costs = BTreeMap::<Place, (Amount, usize)>::new();
+        let mut costs = BTreeMap::<UnitRegionId, (Amount, usize)>::new();
         for (member, reading) in self.situation.members.iter().zip(&self.readings) {
             for region in member.all() {
                 let (loss, _) = costs.entry(member.places[region.0]).or_insert((Amount::None, member[region].rank));

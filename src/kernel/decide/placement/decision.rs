@@ -5,57 +5,65 @@
 
 use crate::decide::placement::adoption::adopted_place;
 use crate::decide::placement::choices::{Choice, Choices, Obstacle, own_choice};
-use crate::decide::placement::member::{
-    ACTIVE, Database, Fitness, Member, Move, MoveKind, MoveStage, OutageStage, Pace, Place, RegionId, Router, Writes,
+use crate::decide::placement::service_state::{
+    ACTIVE, Database, Fitness, Move, MoveKind, MoveProgress, MoveStage, OutageStage, RegionId, Router, ServiceState,
+    UnitRegionId, Writes,
 };
-use crate::decide::placement::situation::{MemberId, Phase, Situation, UnitMove};
+use crate::decide::placement::situation::{Phase, ServiceId, Situation, UnitMove};
 
+/// The decision of a whole unit. [`Self::for_service`] translates it for one member.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Decision {
     choices: Choices,
     /// The regions to which a failover would go, the best first.
-    targets: Vec<Place>,
+    targets: Vec<UnitRegionId>,
     /// The reason to give up the move, and the member whose run ends first. The others end with it.
-    ending: Option<(MemberId, Ending)>,
-    adopted: Option<Place>,
+    ending: Option<(ServiceId, Ending)>,
+    adopted: Option<UnitRegionId>,
 }
 
 /// The decision of a unit, in the regions of one member.
 #[derive(Clone, Debug)]
-pub(crate) struct Ruling {
-    pub(crate) course: Course,
+pub(crate) struct ServiceDecision {
+    pub(crate) relocation: Relocation,
     /// There is one for each region.
     pub(crate) choices: Vec<Choice>,
     /// The region to which the unit fails over in an outage.
     pub(crate) target: Option<RegionId>,
 }
 
+/// Whether the unit is changing its region, and what that means for one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Course {
+pub(crate) enum Relocation {
     /// No move has begun.
     Remain,
+    /// A move there is under way, and goes on.
     Move(RegionId),
     /// The databases have moved there, and the remaining members follow.
     Join(RegionId),
     /// People have moved the unit there.
     Adopt(RegionId),
+    /// The move under way is ended. The next decision follows from the state that it leaves.
     GiveUp(Ending),
 }
 
 /// The reason for which a run is ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ending {
-    /// It would only delay the failover.
+    /// The active region is down, so finishing this run would only delay the failover.
     ActiveIsDown,
-    /// The active region needs a run of its own.
+    /// The active database is fenced, and the run that lifts the fence cannot start beside this one.
     ActiveIsFenced,
+    /// A name leads to a region that cannot serve, and the run that corrects it cannot start beside this one.
     TrafficIsAstray,
+    /// The rest of the unit moves, and this run keeps the service from going along.
     UnitMoves,
     /// A switchover cannot finish without the database that it leaves.
     SourceIsLost,
     /// Only a failover can still meet the RTO.
     OutOfTime,
-    /// A new failover tries the fence again.
+    /// The fence has failed, and the old database takes writes. A run never repeats a step that has ended, so a new
+    /// failover tries the fence again.
     FenceFailed,
     /// The old side has too many new writes to leave behind.
     Overtaken,
@@ -67,7 +75,7 @@ pub(crate) enum Ending {
     BetterChoice(RegionId),
 }
 
-impl Course {
+impl Relocation {
     pub(crate) fn destination(self) -> Option<RegionId> {
         match self {
             Self::Move(region) | Self::Join(region) => Some(region),
@@ -76,7 +84,7 @@ impl Course {
     }
 }
 
-impl Ruling {
+impl ServiceDecision {
     pub(crate) fn choice(&self, region: RegionId) -> Choice {
         *self.choices.iter().find(|choice| choice.region == region).expect("each region has a choice")
     }
@@ -92,17 +100,19 @@ pub(crate) fn decide(situation: &Situation) -> Decision {
 }
 
 impl Decision {
-    pub(crate) fn ruling(&self, situation: &Situation, id: MemberId) -> Ruling {
+    pub(crate) fn for_service(&self, situation: &Situation, id: ServiceId) -> ServiceDecision {
         let member = situation.member(id);
         let ongoing = situation.ongoing.and_then(|ongoing| Some((ongoing.phase, member.region_at(ongoing.to)?)));
-        let course = match (self.ending, ongoing) {
-            (Some((lead, ending)), _) if lead == id => Course::GiveUp(ending),
-            (_, Some((Phase::Arrived, to))) => Course::Join(to),
-            (_, Some((_, to))) => Course::Move(to),
-            (_, None) => self.adopted.and_then(|place| member.region_at(place)).map_or(Course::Remain, Course::Adopt),
+        let relocation = match (self.ending, ongoing) {
+            (Some((lead, ending)), _) if lead == id => Relocation::GiveUp(ending),
+            (_, Some((Phase::Arrived, to))) => Relocation::Join(to),
+            (_, Some((_, to))) => Relocation::Move(to),
+            (_, None) => {
+                self.adopted.and_then(|place| member.region_at(place)).map_or(Relocation::Remain, Relocation::Adopt)
+            }
         };
         let target = self.targets.iter().filter_map(|place| member.region_at(*place)).find(|region| *region != ACTIVE);
-        Ruling { course, choices: self.choices.of(situation, id), target }
+        ServiceDecision { relocation, choices: self.choices.of(situation, id), target }
     }
 }
 
@@ -123,7 +133,7 @@ pub(crate) enum Objection {
     WritesOfMember,
 }
 
-pub(crate) fn failover_objection(member: &Member, choice: Choice) -> Option<Objection> {
+pub(crate) fn failover_objection(member: &ServiceState, choice: Choice) -> Option<Objection> {
     let to = choice.region;
     if choice.obstacle == Some(Obstacle::Router) {
         return Some(Objection::RouterFails);
@@ -144,16 +154,25 @@ pub(crate) fn failover_objection(member: &Member, choice: Choice) -> Option<Obje
     }
 }
 
-/// A move goes on for as long as nothing better is open.
-fn review(situation: &Situation, choices: &Choices) -> Option<(MemberId, Ending)> {
+/// Returns the reason to give up the unit's move. Without one it goes on, however slow it is.
+///
+/// Once a client has written to the target, no other region is considered: going there would lose those writes, and a
+/// move that is merely stuck loses none.
+fn review(situation: &Situation, choices: &Choices) -> Option<(ServiceId, Ending)> {
     let UnitMove { phase: Phase::Open(id), to } = situation.ongoing? else { return None };
-    let has_written = |member: &Member| member.region_at(to).is_some_and(|target| member[target].extra != Writes::None);
+    let has_written =
+        |member: &ServiceState| member.region_at(to).is_some_and(|target| member[target].extra != Writes::None);
     let alternatives = if situation.members.iter().any(has_written) { Vec::new() } else { choices.of(situation, id) };
     let lead = situation.member(id);
     Some((id, ending(lead, lead.current_move()?, &alternatives)?))
 }
 
-fn ending(member: &Member, current: Move, alternatives: &[Choice]) -> Option<Ending> {
+/// Returns the reason to end a move. The first arm that applies counts.
+///
+/// A move whose change of the traffic was accepted always finishes, because the clients will arrive at its target whatever
+/// the daemon does. Before that, it ends if it would take the clients from a region that serves, if its reason has
+/// gone, or if it is in lasting trouble and something better is open.
+fn ending(member: &ServiceState, current: Move, alternatives: &[Choice]) -> Option<Ending> {
     let target = member[current.to];
     let is_reversible = current.stage < MoveStage::Promoted && target.database != Database::Writable;
     let has_lost_database =
@@ -162,11 +181,12 @@ fn ending(member: &Member, current: Move, alternatives: &[Choice]) -> Option<End
         target.fitness == Fitness::Ready && target.lacks <= Writes::WithinRpo && member.router == Router::Works;
     let stay = own_choice(member, ACTIVE);
     // An operator may take the clients from a region that serves, but has not seen what it takes while the move waits.
-    let is_fresh_order = current.kind == MoveKind::Ordered && matches!(current.pace, Pace::Advancing | Pace::Halted);
+    let is_fresh_order =
+        current.kind == MoveKind::Ordered && matches!(current.progress, MoveProgress::Advancing | MoveProgress::Halted);
     let rival = member.serving_rivals().find(|id| *id != current.to && !is_fresh_order);
     let is_old_side_fuller =
         !is_reversible && target.lacks > Writes::WithinRpo && member.serves(ACTIVE) && stay.is_affordable();
-    match (current.kind, current.pace) {
+    match (current.kind, current.progress) {
         _ if current.stage == MoveStage::Routed => None,
         _ if rival.is_some() => rival.map(Ending::OtherServes),
         _ if is_loss_avoidable(member, current) => Some(Ending::SourceIsBack),
@@ -174,13 +194,15 @@ fn ending(member: &Member, current: Move, alternatives: &[Choice]) -> Option<End
             Some(Ending::ActiveIsDown)
         }
         (MoveKind::Lossless, _) if is_reversible && current.is_source_lost => Some(Ending::SourceIsLost),
-        (MoveKind::Lossless, Pace::Overdue) if is_reversible && can_fail_over => Some(Ending::OutOfTime),
-        (_, Pace::Advancing | Pace::Halted) => None,
-        (_, Pace::SourceLost) => is_reversible.then_some(Ending::SourceIsLost),
-        (_, Pace::FenceFailed) => Some(Ending::FenceFailed),
-        (_, Pace::Overtaken) => (member.serves(ACTIVE) && stay.is_affordable()).then_some(Ending::Overtaken),
-        (MoveKind::Failover, Pace::Stuck | Pace::Overdue) if is_old_side_fuller => Some(Ending::Overtaken),
-        (_, Pace::Stuck | Pace::Overdue | Pace::TargetLost) => {
+        (MoveKind::Lossless, MoveProgress::Overdue) if is_reversible && can_fail_over => Some(Ending::OutOfTime),
+        (_, MoveProgress::Advancing | MoveProgress::Halted) => None,
+        (_, MoveProgress::SourceLost) => is_reversible.then_some(Ending::SourceIsLost),
+        (_, MoveProgress::FenceFailed) => Some(Ending::FenceFailed),
+        (_, MoveProgress::Overtaken) => (member.serves(ACTIVE) && stay.is_affordable()).then_some(Ending::Overtaken),
+        (MoveKind::Failover, MoveProgress::Stuck | MoveProgress::Overdue) if is_old_side_fuller => {
+            Some(Ending::Overtaken)
+        }
+        (_, MoveProgress::Stuck | MoveProgress::Overdue | MoveProgress::TargetLost) => {
             let better = alternatives.iter().find(|other| may_replace(member, current, **other))?;
             Some(Ending::BetterChoice(better.region))
         }
@@ -188,9 +210,10 @@ fn ending(member: &Member, current: Move, alternatives: &[Choice]) -> Option<End
 }
 
 /// True if the move gives up writes that were accepted as lost with their database, and the clients can have it again.
-fn is_loss_avoidable(member: &Member, current: Move) -> bool {
+fn is_loss_avoidable(member: &ServiceState, current: Move) -> bool {
     let (stay, target) = (own_choice(member, ACTIVE), member[current.to]);
-    // A fenced server has not shown that it takes writes, so it gets one chance in an outage.
+    // A fenced server has not shown that it takes writes. If going back to it has failed once in this outage, a second
+    // try would only send the service back and forth.
     let can_take_writes =
         member[ACTIVE].database == Database::Writable || (member.is_fenced_by_daemon() && !target.was_tried);
     // Until its promotion, the target can still catch up and take over from an application that fails.
@@ -204,8 +227,8 @@ fn is_loss_avoidable(member: &Member, current: Move) -> bool {
 }
 
 /// True if the daemon may give up a move that does not finish, in favor of another choice.
-fn may_replace(member: &Member, current: Move, other: Choice) -> bool {
-    let is_lost = current.pace == Pace::TargetLost;
+fn may_replace(member: &ServiceState, current: Move, other: Choice) -> bool {
+    let is_lost = current.progress == MoveProgress::TargetLost;
 
     if other.region == current.to || other.obstacle.is_some() || member.serves(current.to) {
         return false;
@@ -213,7 +236,7 @@ fn may_replace(member: &Member, current: Move, other: Choice) -> bool {
     // An operator's choice stands, unless it leaves the clients at a fence.
     let has_cut_off_clients = other.region == ACTIVE
         && current.stage > MoveStage::Preparing
-        && (member.router == Router::Fails || current.pace == Pace::Overdue);
+        && (member.router == Router::Fails || current.progress == MoveProgress::Overdue);
     if current.kind == MoveKind::Ordered && !is_lost && !has_cut_off_clients {
         return false;
     }
@@ -223,6 +246,6 @@ fn may_replace(member: &Member, current: Move, other: Choice) -> bool {
     }
     // What has stopped a step is likely to stop it in a third region too, so that is tried last. A promoted target is
     // given up only for one within the RPO, because it may yet finish the move.
-    let is_worth_trying = is_lost || (current.pace == Pace::Overdue && member.router == Router::Works);
+    let is_worth_trying = is_lost || (current.progress == MoveProgress::Overdue && member.router == Router::Works);
     is_worth_trying && (other.is_affordable() || (is_lost && current.stage < MoveStage::Promoted))
 }

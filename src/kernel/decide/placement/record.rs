@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::placement::advice::{conflict_report, first_offer, offers_discard};
-use crate::decide::placement::decision::Course;
-use crate::decide::placement::duties::{Action, Conflict, Duties, breaks_silence};
-use crate::decide::placement::member::{ACTIVE, Clients, Control, RegionId, Traffic, Writes};
+use crate::decide::placement::decision::Relocation;
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::control::{can_adopt, take_control, unknown_epoch};
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::offers::Serving;
+use crate::decide::placement::service_state::{ACTIVE, Clients, Control, RegionId, Traffic, Writes};
 use crate::decide::placement::serving::serving;
+use crate::decide::placement::work::{Action, Conflict, RequiredWork, breaks_silence};
 use crate::decide::regions::stored::{active_directions, roles_after_move, store_roles, wake_at};
 use crate::decide::sizes::differences::compare_after_move;
 use crate::decide::state::ReportedConflict;
@@ -38,19 +38,19 @@ enum Finding {
     Confirmed,
 }
 
-fn find(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, duties: &Duties) -> Option<Finding> {
+fn find(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, work: &RequiredWork) -> Option<Finding> {
     let service = assessment.service();
     let is_reported = inputs.ledger.roles.get(service).is_some_and(|roles| roles.conflict.is_some());
     let is_adoptable = || unknown_epoch(inputs.ledger, service).is_none_or(|epoch| can_adopt(inputs, epoch));
     if let Some(region) = found_elsewhere(inputs, now, assessment) {
         return Some(Finding::Moved(region));
     }
-    let conflict = match duties.action {
+    let conflict = match work.action {
         Action::Adopt(_) | Action::AdoptEpochs if !is_adoptable() => (Conflict::UnknownEpoch, ACTIVE),
         Action::Adopt(region) => return Some(Finding::Moved(region)),
         Action::AdoptEpochs => return Some(Finding::Confirmed),
         Action::Stay => return is_reported.then_some(Finding::Resolved),
-        _ => duties.conflict?,
+        _ => work.conflict?,
     };
     let is_silenced = inputs.notifier.maintenance.is_silenced(&assessment.direction(ACTIVE).scenario.name)
         && !breaks_silence(&assessment.member, conflict);
@@ -75,7 +75,7 @@ fn find(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, duties: &Duti
 fn found_elsewhere(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Option<RegionId> {
     let (member, first) = (&assessment.member, assessment.direction(ACTIVE));
     let is_new = member.control == Control::Ours
-        && matches!((member.run, assessment.ruling.course), (None, Course::Remain | Course::Adopt(_)))
+        && matches!((member.run, assessment.decision.relocation), (None, Relocation::Remain | Relocation::Adopt(_)))
         && inputs.ledger.roles.get(first.service()).is_none_or(|roles| roles.moved_at.is_none());
     let serves_alone = |id: &RegionId| {
         member.clients(*id) == Clients::AtOther && member.serves(*id) && !member[*id].is_partly_promoted
@@ -93,9 +93,9 @@ fn is_announced(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, regio
 }
 
 /// Adopts or reports what differs from the journal, once it has lasted.
-pub(crate) fn record_findings(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, duties: &Duties) {
+pub(crate) fn record_findings(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, work: &RequiredWork) {
     let first = assessment.direction(ACTIVE);
-    let Some(finding) = find(cx.inputs(), now, assessment, duties) else {
+    let Some(finding) = find(cx.inputs(), now, assessment, work) else {
         cx.decider.scenarios[first.index].differs_since = None;
         return;
     };
@@ -133,7 +133,7 @@ pub(crate) fn record_findings(cx: &mut DecideContext<'_>, now: Now, assessment: 
     }
     cx.decider.scenarios[first.index].differs_since = None;
     record(cx, now, assessment, finding);
-    if matches!((finding, assessment.ruling.course), (Finding::Moved(_), Course::Adopt(_))) {
+    if matches!((finding, assessment.decision.relocation), (Finding::Moved(_), Relocation::Adopt(_))) {
         adopt_for_others(cx, now, assessment);
     }
 }
@@ -144,7 +144,7 @@ fn adopt_for_others(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessmen
         let directions = active_directions(cx.settings, cx.inputs(), service);
         if let Some(other) = Assessment::new(Arc::clone(&assessment.unit), directions)
             && other.name(ACTIVE) == assessment.name(ACTIVE)
-            && let Course::Adopt(region) = other.ruling.course
+            && let Relocation::Adopt(region) = other.decision.relocation
         {
             cx.decider.scenarios[other.direction(ACTIVE).index].differs_since = None;
             record(cx, now, &other, Finding::Moved(region));

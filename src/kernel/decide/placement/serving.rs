@@ -1,7 +1,6 @@
 //! Finds the region whose databases the clients write to. Advice that keeps them comes before any cheaper one.
 
 use crate::decide::context::Inputs;
-use crate::decide::placement::member::{ACTIVE, Clients, Data, Database, RegionId, Standing, Traffic, Writes};
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::identity::{LostData, lost_data};
 use crate::decide::placement::observe::servers::Observed;
@@ -9,6 +8,7 @@ use crate::decide::placement::observe::writers::{
     has_source_failed_since_promotion, has_source_fallen_idle, is_source_in_use,
 };
 use crate::decide::placement::offers::Serving;
+use crate::decide::placement::service_state::{ACTIVE, Clients, Data, Database, RegionId, Succession, Traffic, Writes};
 use crate::decide::regions::stored::{Direction, last_move};
 use crate::model::Now;
 use crate::model::response::service_roles::PendingReason;
@@ -33,7 +33,7 @@ pub(super) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
         // A finished move has left this primary, and the record was set back to it since. It lacks all that the
         // customers have written after that move, so to keep it may cost far more than to leave it again.
         let pending = assessment.direction(rival).pending(inputs.ledger);
-        if member[rival].standing == Standing::Replaced
+        if member[rival].succession == Succession::Replaced
             && pending.is_some_and(|pending| pending.reason == PendingReason::WasActive)
             && is_primary(&ACTIVE)
         {
@@ -59,7 +59,7 @@ pub(super) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
     // A restart leaves the primary that people have made read-only, with all that its clients have written.
     let has_paused = |id: &RegionId| {
         let region = member[*id];
-        (region.database, region.standing, region.extra) == (Database::Fenced, Standing::Current, Writes::BeyondRpo)
+        (region.database, region.succession, region.extra) == (Database::Fenced, Succession::Current, Writes::BeyondRpo)
             && member.clients(*id) == Clients::AtOther
     };
     if let Some(rival) = member.others().find(has_paused) {
@@ -68,7 +68,7 @@ pub(super) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
     if member.outage.is_some() || !is_primary(&ACTIVE) || member[ACTIVE].traffic == Traffic::Elsewhere {
         return Serving::Nowhere;
     }
-    if let Some(fuller) = member.others().find(|id| member[*id].data == Data::Fuller) {
+    if let Some(fuller) = member.others().find(|id| member[*id].data == Data::AheadOfActive) {
         return match lost_data(inputs, now, assessment.direction(fuller)) {
             LostData::OfCache => Serving::From(ACTIVE),
             LostData::Unclear => Serving::Probably(ACTIVE),
@@ -76,11 +76,11 @@ pub(super) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
                 Serving::Probably(ACTIVE)
             }
             // Another service of the unit would pay for it with a database that is whole.
-            LostData::OfMainDatabase if assessment.ruling.choice(fuller).loss_of_others > Writes::WithinRpo => {
+            LostData::OfMainDatabase if assessment.decision.choice(fuller).loss_of_others > Writes::WithinRpo => {
                 Serving::Probably(ACTIVE)
             }
             // The choice that comes first would overwrite that copy.
-            LostData::OfMainDatabase if assessment.ruling.choices[0].region == ACTIVE => Serving::Probably(ACTIVE),
+            LostData::OfMainDatabase if assessment.decision.choices[0].region == ACTIVE => Serving::Probably(ACTIVE),
             LostData::OfMainDatabase => Serving::Nowhere,
         };
     }
@@ -89,7 +89,7 @@ pub(super) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
         let rival = member[*id];
         let has_all_writes =
             rival.extra > Writes::WithinRpo && rival.lacks == Writes::None && rival.traffic == Traffic::Unobserved;
-        rival.standing == Standing::Current && (rival.is_in_use || has_all_writes) && !is_active_in_use(*id)
+        rival.succession == Succession::Current && (rival.is_in_use || has_all_writes) && !is_active_in_use(*id)
     };
     match rivals.into_iter().find(has_writers_alone) {
         Some(rival) if has_source_failed_since_promotion(inputs, now, assessment.direction(rival)) => {

@@ -1,9 +1,9 @@
 //! Checks that the active region is fit to be copied over another.
 
 use crate::decide::context::Inputs;
-use crate::decide::placement::member::{Database, Traffic};
 use crate::decide::placement::observe::identity::is_fuller_copy;
 use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::service_state::{Database, Traffic};
 use crate::decide::regions::stored::Direction;
 use crate::model::{Health, Now, Plan, Truth};
 pub(crate) use crate::wording::conflicts::UnsafeSource;

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
-use crate::decide::placement::decision::{Ruling, failover_objection};
-use crate::decide::placement::duties::is_rejoin_way_out;
-use crate::decide::placement::member::{ACTIVE, Database, RegionId};
+use crate::decide::placement::decision::{ServiceDecision, failover_objection};
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::{Assessment, assess};
+use crate::decide::placement::service_state::{ACTIVE, Database, RegionId};
+use crate::decide::placement::work::is_rejoin_way_out;
 use crate::decide::policy::time_to_decide;
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
 use crate::decide::replication::replica_veto::replica_veto;
@@ -20,7 +20,7 @@ pub(crate) fn best_direction<'a>(inputs: Inputs<'_>, now: Now, directions: &[Dir
         return Some(*only);
     }
     let assessment = assess(inputs.settings, inputs, now, directions.first()?.service())?;
-    let Ruling { choices, target, .. } = &assessment.ruling;
+    let ServiceDecision { choices, target, .. } = &assessment.decision;
     let ranked = target.iter().copied().chain(choices.iter().map(|choice| choice.region));
     let mut indexes = ranked.filter(|region| *region != ACTIVE).map(|region| assessment.direction(region).index);
     indexes.find_map(|index| directions.iter().copied().find(|direction| direction.index == index))
@@ -79,7 +79,7 @@ pub(crate) fn aim_failover(cx: &mut DecideContext<'_>, now: Now, assessment: &As
         _ => false,
     };
     let hindrance = |region: RegionId| {
-        let choice = assessment.ruling.choice(region);
+        let choice = assessment.decision.choice(region);
         (choice.obstacle.is_some(), failover_objection(member, choice).is_some(), !choice.is_affordable())
     };
     if is_undecided || hindrance(best) < hindrance(current) {

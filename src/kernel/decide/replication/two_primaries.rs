@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::new_side::is_dormant;
-use crate::decide::placement::duties::{Action, Conflict, Upkeep};
-use crate::decide::placement::member::{ACTIVE, RegionId};
 use crate::decide::placement::observe::assess;
+use crate::decide::placement::service_state::{ACTIVE, RegionId};
+use crate::decide::placement::work::{Action, Conflict, StandbyWork};
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::detect::detector::Detector;
@@ -192,14 +192,14 @@ fn describe_pair<'a>(
 
 fn side_to_be_fenced(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<RegionId> {
     let assessment = assess(inputs.settings, inputs, now, direction.service())?;
-    let (member, duties, target) = (&assessment.member, assessment.duties(), assessment.target_of(direction)?);
+    let (member, work, target) = (&assessment.member, assessment.required_work(), assessment.target_of(direction)?);
     let may_act = effective_mode(inputs.settings, inputs.ledger, direction.scenario) != Mode::AlertOnly;
     if !may_act || direction.pair.fence.is_none() || member.is_in_window {
         return None;
     }
     let is_left =
-        duties.action == Action::FenceOldSide && member.current_move().is_some_and(|current| current.to == target);
-    if is_left { Some(ACTIVE) } else { duties.upkeep.contains(&(target, Upkeep::Fence)).then_some(target) }
+        work.action == Action::FenceOldSide && member.current_move().is_some_and(|current| current.to == target);
+    if is_left { Some(ACTIVE) } else { work.upkeep.contains(&(target, StandbyWork::Fence)).then_some(target) }
 }
 
 /// True if the page about the service's conflict names the two primaries, together with the choices. A copy under test
@@ -221,5 +221,5 @@ fn is_reported_as_conflict(
         tested.flat_map(|id| &assessment.direction(id).scenario.replication).any(|pair| pair.standby == *probe)
     };
     pairs.iter().all(|(first, second)| is_under_test(first) || is_under_test(second))
-        || (member.run.is_none() && matches!(assessment.duties().conflict, Some((Conflict::TwoWritable, _))))
+        || (member.run.is_none() && matches!(assessment.required_work().conflict, Some((Conflict::TwoWritable, _))))
 }

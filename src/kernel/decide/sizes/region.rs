@@ -1,9 +1,9 @@
 //! What the journal and the probes say about a region whose size is to change.
 
 use crate::decide::context::Inputs;
-use crate::decide::placement::member::{Database, Traffic};
 use crate::decide::placement::observe::assess;
 use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::service_state::{Database, Traffic};
 use crate::decide::regions::all_active::{drains, is_drained, sized_region};
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
 use crate::journal::state::run::RunLedger;

@@ -2,8 +2,8 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::drills::record_drill_verdict;
-use crate::decide::placement::member::{ACTIVE, Database, MoveStage, Pace, Writes};
 use crate::decide::placement::observe::assess;
+use crate::decide::placement::service_state::{ACTIVE, Database, MoveProgress, MoveStage, Writes};
 use crate::decide::regions::stored::{Direction, is_standby_run, store_pending};
 use crate::decide::sizes::differences::remove_difference;
 use crate::engine::commands::access::orders::cancel_orders;
@@ -140,9 +140,10 @@ fn can_give_up(inputs: Inputs<'_>, now: Now, run: &RunLedger) -> bool {
     let Some(assessment) = assess(inputs.settings, inputs, now, &run.service) else { return false };
     let member = &assessment.member;
     member.current_move().filter(|_| !run.has_routed()).is_some_and(|current| {
-        let stay = assessment.ruling.choice(ACTIVE);
+        let stay = assessment.decision.choice(ACTIVE);
         let is_free = current.stage < MoveStage::Routed && stay.obstacle.is_none() && stay.loss == Writes::None;
-        let is_troubled = run.is_parked() || !matches!(current.pace, Pace::Advancing | Pace::Halted);
+        let is_troubled =
+            run.is_parked() || !matches!(current.progress, MoveProgress::Advancing | MoveProgress::Halted);
         is_free || is_troubled || member[current.to].database == Database::Down
     })
 }

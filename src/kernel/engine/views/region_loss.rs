@@ -13,13 +13,13 @@ use crate::decide::guards::choice::objection_hold;
 use crate::decide::guards::target::data_loss_hold;
 use crate::decide::placement::advice::conflict_report;
 use crate::decide::placement::decided::{DecidedUnit, UnitKey};
-use crate::decide::placement::duties::{Action, Upkeep};
-use crate::decide::placement::member::{
-    ACTIVE, Answer, Clients, Database, Fitness, Member, Outage, OutageStage, Router, Run,
-};
 use crate::decide::placement::observe::local_failover::MIN_GRACE;
 use crate::decide::placement::observe::progress::unit_key;
 use crate::decide::placement::observe::{Assessment, assess};
+use crate::decide::placement::service_state::{
+    ACTIVE, Answer, Clients, Database, Fitness, Outage, OutageStage, Router, Run, ServiceState,
+};
+use crate::decide::placement::work::{Action, StandbyWork};
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::detect::detector::Detector;
 use crate::model::indexes::ScenarioIndex;
@@ -95,9 +95,10 @@ impl<'a> RegionLoss<'a> {
     pub(super) fn check_move(&mut self, direction: Direction<'_>) -> Option<Unprotected> {
         let (inputs, now) = (self.inputs, self.now);
         let assessment = self.assess_after_loss(direction)?;
-        let (region, after_loss, duties) = (assessment.target_of(direction)?, &assessment.member, assessment.duties());
+        let (region, after_loss, work) =
+            (assessment.target_of(direction)?, &assessment.member, assessment.required_work());
         let unprotected = |reason, detail: &dyn Display| Some(Unprotected { reason, detail: detail.to_string() });
-        if let Some(conflict) = duties.conflict {
+        if let Some(conflict) = work.conflict {
             let present = assess(inputs.settings, inputs, now, direction.service())?;
             return unprotected(Reason::RoleConflict, &conflict_report(inputs, now, &present, conflict));
         }
@@ -105,8 +106,8 @@ impl<'a> RegionLoss<'a> {
         let is_astray = after_loss.others().any(|other| after_loss.clients(other) == Clients::AtOther);
         if is_apart
             || is_astray
-            || !matches!(duties.action, Action::FailOver(_))
-            || duties.upkeep.contains(&(region, Upkeep::Fence))
+            || !matches!(work.action, Action::FailOver(_))
+            || work.upkeep.contains(&(region, StandbyWork::Fence))
         {
             return unprotected(
                 Reason::RoleConflict,
@@ -123,9 +124,9 @@ impl<'a> RegionLoss<'a> {
         // The failover goes to the decision's target, which may be a fuller copy that only a person can choose.
         let of_target = || {
             let target = assessment
-                .ruling
+                .decision
                 .target
-                .filter(|target| *target != region && !assessment.ruling.choice(*target).is_affordable())?;
+                .filter(|target| *target != region && !assessment.decision.choice(*target).is_affordable())?;
             let chosen = assessment.direction(target);
             data_loss_hold(inputs.monitor, chosen.scenario, now.mono, None)
                 .or_else(|| objection_hold(inputs, now, &assessment, chosen, None))
@@ -194,7 +195,7 @@ fn reason_for(hold: &Hold) -> Reason {
     }
 }
 
-fn lose_active_region(member: &mut Member) {
+fn lose_active_region(member: &mut ServiceState) {
     let stage = OutageStage::Confirmed;
     member.outage = Some(Outage {
         stage,

@@ -137,12 +137,14 @@ impl RunLedger {
         self.steps_with(EffectKind::Promote).filter(|index| self.plan.steps[*index].work.action().is_some_and(is_move))
     }
 
-    pub(crate) fn may_have_promoted(&self) -> bool {
+    #[doc(hidden)]
+    pub fn may_have_promoted(&self) -> bool {
         self.promotions().any(|index| self.may_have_changed(index))
     }
 
     /// True if a change of the traffic was accepted after the promotions. One before them only drains the old side.
-    pub(crate) fn has_routed(&self) -> bool {
+    #[doc(hidden)]
+    pub fn has_routed(&self) -> bool {
         let drains = crate::plan::moves::steps_before(&self.plan, EffectKind::Promote);
         self.steps_with(EffectKind::Route).filter(|step| !drains.contains(&self.plan.steps[*step].name)).any(|step| {
             self.is_done(step) || matches!(self.steps[step].state, StepState::Applied(Applied::Accepted { .. }))

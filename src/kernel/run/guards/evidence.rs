@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::placement::advice::conflict_report;
-use crate::decide::placement::duties::Action;
-use crate::decide::placement::member::{ACTIVE, Control, Traffic};
 use crate::decide::placement::observe::assess;
 use crate::decide::placement::observe::servers::{Freshness, Observed};
+use crate::decide::placement::service_state::{ACTIVE, Control, Traffic};
+use crate::decide::placement::work::Action;
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::source::{check_overwrite, discards};
 use crate::decide::regions::stored::Direction;
@@ -104,10 +104,10 @@ fn check_evidence(
         };
     }
     let assessment = assess(inputs.settings, inputs, now, direction.service()).ok_or_else(no_evidence)?;
-    let (member, duties) = (&assessment.member, assessment.duties());
+    let (member, work) = (&assessment.member, assessment.required_work());
     if run.is_own_reinstatement() {
         let has_no_rival = member.others().all(|other| !member.serves(other));
-        let is_called_for = match duties.action {
+        let is_called_for = match work.action {
             Action::LiftFence | Action::RestoreTraffic => true,
             // Its earlier steps have had their effect.
             _ => member[ACTIVE].database.can_serve() && member[ACTIVE].traffic != Traffic::Elsewhere && has_no_rival,
@@ -115,13 +115,13 @@ fn check_evidence(
         return is_called_for.then_some(()).ok_or_else(|| MissingEvidence::MayNotBePrimary(direction.pair.to.clone()));
     }
     let Some(region) = assessment.target_of(direction) else {
-        let leaves_region = duties.action == Action::FenceOldSide && *assessment.name(ACTIVE) == direction.pair.to;
+        let leaves_region = work.action == Action::FenceOldSide && *assessment.name(ACTIVE) == direction.pair.to;
         return (leaves_region && !run.is_reprotect()).then_some(()).ok_or_else(no_evidence);
     };
-    let has_upkeep = duties.upkeep.iter().any(|(other, _)| *other == region);
+    let has_upkeep = work.upkeep.iter().any(|(other, _)| *other == region);
     let overwrite = |discard| check_overwrite(inputs, now, direction, discard).map_err(MissingEvidence::UnsafeSource);
     let report = |conflict| MissingEvidence::Conflict(Box::new(conflict_report(inputs, now, &assessment, conflict)));
-    match duties.conflict {
+    match work.conflict {
         Some(conflict) if member.control != Control::Ours => Err(report(conflict)),
         // The operator's word takes the place of the measurement.
         _ if run.is_reprotect_by_operator() => overwrite(discards(&run.plan)),

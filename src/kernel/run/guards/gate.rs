@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use crate::decide::placement::advice::with_alternatives;
-use crate::decide::placement::member::Writes;
 use crate::decide::placement::observe::assess;
+use crate::decide::placement::service_state::Writes;
 use crate::detect::detector::Detector;
 use crate::event::EngineEffect;
 use crate::journal::state::run::{RunLedger, StepState};

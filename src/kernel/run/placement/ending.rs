@@ -5,9 +5,9 @@ use std::time::Duration;
 use crate::decide::guards::admit::{Occasion, Request, admit};
 use crate::decide::placement::choices::Obstacle;
 use crate::decide::placement::decision::Ending;
-use crate::decide::placement::member::{ACTIVE, Control, Database, MoveKind, MoveStage, Pace, RegionId};
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::progress::arrived_member;
+use crate::decide::placement::service_state::{ACTIVE, Control, Database, MoveKind, MoveProgress, MoveStage, RegionId};
 use crate::decide::policy::effective_mode;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
@@ -92,7 +92,7 @@ fn cause(assessment: &Assessment<'_>, run: &RunLedger, ending: Ending) -> Option
 
 fn obstacle<'a>(assessment: &'a Assessment<'_>, run: &'a RunLedger, to: RegionId) -> AbortReason<'a> {
     let (member, target) = (&assessment.member, assessment.name(to));
-    match assessment.ruling.choice(to).obstacle {
+    match assessment.decision.choice(to).obstacle {
         _ if member[to].database == Database::Down => AbortReason::TargetIsLost { target },
         Some(Obstacle::Router) => AbortReason::RouterFails { target, error: router_error(run) },
         _ if member.serves(ACTIVE) => AbortReason::ActiveServesAgain { active: assessment.name(ACTIVE) },
@@ -122,7 +122,7 @@ fn should_undo(assessment: &Assessment<'_>, run: &RunLedger, ending: Ending) -> 
         && member.control == Control::Ours
         && match ending {
             // The decision lifts the fence if that server returns.
-            Ending::SourceIsLost if current.pace == Pace::SourceLost => false,
+            Ending::SourceIsLost if current.progress == MoveProgress::SourceLost => false,
             // The fence is lifted, in case the failover is blocked. Growth alone stays, because the failover needs it.
             Ending::SourceIsLost | Ending::OutOfTime => run.has_begun_move(),
             Ending::ActiveIsDown => is_planned,

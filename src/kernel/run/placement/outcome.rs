@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
-use crate::decide::placement::member::Database;
 use crate::decide::placement::observe::fences::{has_fenced_source, is_source_cut_off};
 use crate::decide::placement::observe::progress::arrived_member;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standby::may_be_erased;
 use crate::decide::placement::observe::standby::{MAX_ATTEMPTS, may_reprotect};
+use crate::decide::placement::service_state::Database;
 use crate::decide::policy::{plan_duration, time_to_decide};
 use crate::decide::regions::stored::{
     Direction, active_directions, is_standby_run, open_incident, roles_after_move, store_abandoned, store_pending,

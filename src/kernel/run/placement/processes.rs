@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use crate::decide::context::DecideContext;
 use crate::decide::maintenance::blocking_window;
-use crate::decide::placement::member::{ACTIVE, Answer, Application, Member, OutageStage, RegionId};
 use crate::decide::placement::observe::parts::{start_of, stopped_processes, stray_process};
+use crate::decide::placement::service_state::{ACTIVE, Answer, Application, OutageStage, RegionId, ServiceState};
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::stored::Direction;
 use crate::decide::sizes::differences::compare_probed;
@@ -36,7 +36,7 @@ pub(super) fn start_processes(cx: &mut DecideContext<'_>, now: Now, directions: 
 /// After a reboot, a unit may start where it was first installed, and not where the service runs. It cannot serve from
 /// a standby's database, and it keeps its twin from being started. Until the outage is confirmed, this may be the first
 /// half of a move by hand; and where the standby's application is healthy, a switchover is the way out.
-fn is_start_blocked(member: &Member, standby: RegionId) -> bool {
+fn is_start_blocked(member: &ServiceState, standby: RegionId) -> bool {
     member.outage.is_some_and(|outage| outage.stage == OutageStage::Confirmed && outage.answer == Answer::None)
         && member[ACTIVE].database.can_serve()
         && member.has_clients(ACTIVE)
@@ -48,7 +48,7 @@ pub(super) fn stop_stray_process(
     cx: &mut DecideContext<'_>,
     now: Now,
     direction: Direction<'_>,
-    (member, standby): (&Member, RegionId),
+    (member, standby): (&ServiceState, RegionId),
 ) {
     let (inputs, service, region) = (cx.inputs(), direction.service(), &direction.pair.to);
     let doubled = stray_process(inputs, now, direction, Truth::True);

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
-use crate::decide::placement::member::{Database, Traffic};
 use crate::decide::placement::observe::fences::{fencing_move, is_held_by_restart};
 use crate::decide::placement::observe::parts::lacks_process;
 use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::service_state::{Database, Traffic};
 use crate::decide::regions::stored::{Direction, last_run_end, store_roles, wake_at};
 use crate::journal::state::run::RunLedger;
 use crate::model::AdjustmentKind::{Start, Stop};

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
-use crate::decide::placement::duties::Upkeep;
-use crate::decide::placement::member::{ACTIVE, Database, MoveStage, Traffic};
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standby::{RESUME_TIMEOUT, has_returned, is_reachable, may_reprotect};
+use crate::decide::placement::service_state::{ACTIVE, Database, MoveStage, Traffic};
+use crate::decide::placement::work::StandbyWork;
 use crate::decide::policy::plan_duration;
 use crate::decide::regions::source::{check_source, check_source_database};
 use crate::decide::regions::stored::{Direction, last_run_end, store_pending, wake_at};
@@ -33,13 +33,13 @@ const MAX_FENCES: u32 = 10;
 /// The wait before the second fence or reprotect. It doubles with each further one.
 const FIRST_BACKOFF: Duration = Duration::from_secs(5);
 
-/// Carries out [`Upkeep::Fence`] or [`Upkeep::Rejoin`] for the direction's `to`: it starts the fence or the reprotect
+/// Carries out [`StandbyWork::Fence`] or [`StandbyWork::Rejoin`] for the direction's `to`: it starts the fence or the reprotect
 /// that is due.
-pub(crate) fn restore_standby(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, next: Upkeep) {
+pub(crate) fn restore_standby(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, next: StandbyWork) {
     let pending = direction.pending(cx.journal.ledger()).cloned().unwrap_or_default();
     // The other services of a shared database wait until it follows. Their runs are for their compute and their steps.
     let is_keeper = direction.is_keeper(cx.inputs());
-    if !is_keeper && (next == Upkeep::Fence || !Observed::new(cx.inputs(), now, direction).target_follows()) {
+    if !is_keeper && (next == StandbyWork::Fence || !Observed::new(cx.inputs(), now, direction).target_follows()) {
         return;
     }
     if cx.journal.ledger().active_run_of(&direction.fence_lane()).is_some() {
@@ -130,7 +130,7 @@ fn fence_due(
     now: Now,
     direction: Direction<'_>,
     pending: &PendingRegion,
-    next: Upkeep,
+    next: StandbyWork,
 ) -> Option<MonoTime> {
     let observed = Observed::new(inputs, now, direction);
     let failed_at = observed.target_failed_at();
@@ -145,7 +145,7 @@ fn fence_due(
         && direction.pair.reprotect_when.is_some()
         && has_returned(inputs, now, direction)
         && !may_reprotect(inputs, direction, pending);
-    let is_needed = next == Upkeep::Fence || is_about_to_start;
+    let is_needed = next == StandbyWork::Fence || is_about_to_start;
     if !is_needed || is_handled || direction.pair.fence.is_none() || pending.fences >= MAX_FENCES {
         return None;
     }

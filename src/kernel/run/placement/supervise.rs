@@ -5,8 +5,6 @@ use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::placement::decision::Ending;
-use crate::decide::placement::duties::{Action, Duties};
-use crate::decide::placement::member::{ACTIVE, Answer, Database, Outage, OutageStage, Run, Traffic};
 use crate::decide::placement::observe::control::{forget_removed, track_control};
 use crate::decide::placement::observe::fences::forget_lifted_fence;
 use crate::decide::placement::observe::identity::{report_replaced_database, track_fuller_copy, track_identities};
@@ -18,6 +16,8 @@ use crate::decide::placement::observe::worsening::track_working_parts;
 use crate::decide::placement::observe::writers::track_test_copy;
 use crate::decide::placement::observe::{Assessment, assess, assess_alone};
 use crate::decide::placement::record::{MIN_DURATION, record_findings};
+use crate::decide::placement::service_state::{ACTIVE, Answer, Database, Outage, OutageStage, Run, Traffic};
+use crate::decide::placement::work::{Action, RequiredWork};
 use crate::decide::regions::stored::{Direction, active_directions, wake_at};
 use crate::decide::regions::target::aim_failover;
 use crate::decide::replication::evidence::record_first_failure;
@@ -62,9 +62,9 @@ pub(crate) fn supervise(cx: &mut RunContext<'_>, now: Now, direction: Direction<
         directions.iter().for_each(|direction| take_part_in_return(cx, now, *direction));
         track_evidence(&mut cx.decide_context(), now, &directions);
         if let Some(assessment) = assess_if_needed(cx.settings, cx.inputs(), now, &directions) {
-            let duties = assessment.duties();
-            is_in_order = duties.action == Action::Stay && assessment.member.outage.is_none();
-            reconcile(cx, now, &assessment, &duties);
+            let work = assessment.required_work();
+            is_in_order = work.action == Action::Stay && assessment.member.outage.is_none();
+            reconcile(cx, now, &assessment, &work);
         }
         if !direction.is_active(cx.journal.ledger()) {
             return false;
@@ -103,7 +103,7 @@ fn assess_if_needed<'a>(
 ) -> Option<Assessment<'a>> {
     let alone = assess_alone(inputs, now, directions.to_vec())?;
     let is_at_rest = || {
-        let Duties { action, upkeep, .. } = alone.duties();
+        let RequiredWork { action, upkeep, .. } = alone.required_work();
         action == Action::Stay && upkeep.is_empty() && alone.member.outage.is_none()
     };
     if unit_key(inputs, directions[0]).is_none() || is_at_rest() {
@@ -129,10 +129,10 @@ fn track_evidence(cx: &mut DecideContext<'_>, now: Now, directions: &[Direction<
     track_working_parts(cx, now, directions);
 }
 
-fn reconcile(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, duties: &Duties) {
+fn reconcile(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, work: &RequiredWork) {
     let run = cx.journal.ledger().active_run_of(assessment.service());
     if !run.is_some_and(|run| run.is_reinstatement() && !run.is_parked()) {
-        record_findings(&mut cx.decide_context(), now, assessment, duties);
+        record_findings(&mut cx.decide_context(), now, assessment, work);
         if !assessment.direction(ACTIVE).is_active(cx.journal.ledger()) {
             return;
         }
@@ -146,7 +146,7 @@ fn reconcile(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, dut
     }
     page_unobserved_parts(&mut cx.decide_context(), now, &assessment.directions);
     let is_refused = |outage: Outage| (outage.answer, outage.stage) == (Answer::Refused, OutageStage::Confirmed);
-    if assessment.member.outage.is_some_and(is_refused) && duties.action != Action::AskAgain {
+    if assessment.member.outage.is_some_and(is_refused) && work.action != Action::AskAgain {
         remind_of_refusal(&mut cx.decide_context(), now, &assessment.directions);
     }
     page_silent_router(&mut cx.decide_context(), now, assessment);
@@ -155,11 +155,11 @@ fn reconcile(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, dut
         stop_stray_process(&mut cx.decide_context(), now, assessment.direction(standby), (&assessment.member, standby));
     }
     // A fence goes first, because the action may take the service's turn.
-    for &(region, upkeep) in &duties.upkeep {
+    for &(region, upkeep) in &work.upkeep {
         restore_standby(cx, now, assessment.direction(region), upkeep);
     }
-    if !awaits_operator(cx, now, assessment, duties) {
-        act(cx, now, assessment, duties.action);
+    if !awaits_operator(cx, now, assessment, work) {
+        act(cx, now, assessment, work.action);
     }
 }
 
@@ -199,11 +199,11 @@ fn announce_serving_standby(cx: &mut DecideContext<'_>, now: Now, first: Directi
 
 /// True while traffic that has gone astray may be the first half of a move by hand, or is a share that people have
 /// given to a standby.
-fn awaits_operator(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, duties: &Duties) -> bool {
+fn awaits_operator(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, work: &RequiredWork) -> bool {
     let first = assessment.direction(ACTIVE);
     let has_left = Observed::new(cx.inputs(), now, first).names().has_any_left();
     let since = &mut cx.decider.state_mut(first.index).astray_since;
-    let is_astray = matches!(duties.action, Action::RestoreTraffic | Action::EndRun(Ending::TrafficIsAstray));
+    let is_astray = matches!(work.action, Action::RestoreTraffic | Action::EndRun(Ending::TrafficIsAstray));
     if !is_astray || matches!(assessment.member.run, Some(Run::Reinstate { .. })) {
         *since = None;
         return false;

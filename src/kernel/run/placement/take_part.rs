@@ -2,9 +2,9 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Occasion, Request, admit};
-use crate::decide::placement::member::{Database, Traffic};
 use crate::decide::placement::observe::progress::arrived_member;
 use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::service_state::{Database, Traffic};
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::stored::{Direction, roles_after_move, store_roles};
 use crate::decide::regions::target::take_over_incident;

@@ -2,8 +2,8 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Occasion, Request, admit};
-use crate::decide::placement::member::{Traffic, Writes};
 use crate::decide::placement::observe::Assessment;
+use crate::decide::placement::service_state::{Traffic, Writes};
 use crate::decide::regions::stored::{Direction, store_roles};
 use crate::model::response::service_roles::SharedMove;
 use crate::model::{Now, ServiceRoles, Settings};

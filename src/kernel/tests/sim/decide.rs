@@ -8,7 +8,7 @@ pub(crate) mod placement {
     mod adoption;
     pub(crate) mod choices;
     pub(crate) mod decision;
-    pub(crate) mod duties;
-    pub(crate) mod member;
+    pub(crate) mod service_state;
     pub(crate) mod situation;
+    pub(crate) mod work;
 }

@@ -5,8 +5,8 @@
 //! services would count past the epoch.
 
 use crate::decide::context::{DecideContext, Inputs};
-use crate::decide::placement::member::Control;
 use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::service_state::Control;
 use crate::decide::regions::stored::{Direction, active_directions, placement, store_roles};
 use crate::detect::detector::Detector;
 use crate::journal::state::ledger::Ledger;

@@ -1,9 +1,9 @@
 //! Finds the fences and holds that are this daemon's own. They are never evidence of an outage.
 
 use crate::decide::context::{DecideContext, Inputs};
-use crate::decide::placement::member::{Database, FenceOwner};
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standby::RESUME_TIMEOUT;
+use crate::decide::placement::service_state::{Database, FenceOwner};
 use crate::decide::regions::stored::{Direction, last_run_end};
 use crate::detect::detector::Detector;
 use crate::journal::state::run::{RunLedger, StepState};
@@ -96,7 +96,7 @@ pub(super) fn fence_owner(inputs: Inputs<'_>, now: Now, directions: &[Direction<
     } else if has_attempts && has_plan {
         FenceOwner::Daemon
     } else {
-        FenceOwner::DaemonInVain
+        FenceOwner::DaemonCannotLift
     }
 }
 

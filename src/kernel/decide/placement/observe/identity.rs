@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use crate::decide::context::{DecideContext, Inputs};
-use crate::decide::placement::member::{Data, Database};
 use crate::decide::placement::observe::servers::{Observed, is_empty};
+use crate::decide::placement::service_state::{Data, Database};
 use crate::decide::regions::stored::Direction;
 use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::{UnknownLoss, has_lost_log_of, same_cluster, was_replaced_beside};
@@ -27,7 +27,7 @@ pub(super) fn data(inputs: Inputs<'_>, observed: Observed<'_>, direction: Direct
         .get(direction.service())
         .is_some_and(|roles| !roles.fuller_copies.is_subset(&roles.test_copies));
     if is_fuller_copy(inputs, direction) {
-        if has_true_copy && direction.is_test_copy(inputs.ledger) { Data::Tested } else { Data::Fuller }
+        if has_true_copy && direction.is_test_copy(inputs.ledger) { Data::Tested } else { Data::AheadOfActive }
     } else if observed.pairs().filter(|(source, target)| !same_cluster(source, target)).any(is_foreign) {
         Data::Foreign
     } else if observed.pairs().next().is_some() && observed.pairs().all(is_emptied) {

@@ -8,10 +8,6 @@ use crate::decide::context::Inputs;
 use crate::decide::maintenance::blocking_window;
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::decided::Reading;
-use crate::decide::placement::member::{
-    ACTIVE, Answer, Database, DatabaseId, FenceOwner, Member, Outage, OutageStage, Place, Region, RegionId, Standing,
-    Traffic, Writes,
-};
 use crate::decide::placement::observe::control::control;
 use crate::decide::placement::observe::fault::{is_application_failure, outage_start};
 use crate::decide::placement::observe::fences::{fence_owner, is_source_cut_off};
@@ -21,7 +17,11 @@ use crate::decide::placement::observe::region::observe_region;
 use crate::decide::placement::observe::run::{move_phase, observe_run, router};
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::worsening::{is_refused, new_faults};
-use crate::decide::placement::situation::{MemberId, UnitMove};
+use crate::decide::placement::service_state::{
+    ACTIVE, Answer, Database, DatabaseId, FenceOwner, Outage, OutageStage, Region, RegionId, ServiceState, Succession,
+    Traffic, UnitRegionId, Writes,
+};
+use crate::decide::placement::situation::{ServiceId, UnitMove};
 use crate::decide::policy::{plan_duration, time_to_decide};
 use crate::decide::regions::stored::{Direction, open_incident, placement};
 use crate::detect::replication::unseen;
@@ -32,9 +32,9 @@ use crate::model::{Now, Truth};
 pub(super) fn observe_member(
     inputs: Inputs<'_>,
     now: Now,
-    id: MemberId,
+    id: ServiceId,
     directions: &[Direction<'_>],
-) -> (Member, Reading) {
+) -> (ServiceState, Reading) {
     let (first, units) = (directions[0], inputs.decider.units());
     let (observed, service) = (Observed::new(inputs, now, first), first.service());
     let database = match observed.source() {
@@ -50,7 +50,7 @@ pub(super) fn observe_member(
         reading.extra.push(measurement.extra);
     }
     let names = std::iter::once(&first.pair.from).chain(directions.iter().map(|direction| &direction.pair.to));
-    let mut member = Member {
+    let mut member = ServiceState {
         control: control(inputs.ledger, service),
         regions,
         fence: if database == Database::Fenced { fence_owner(inputs, now, directions) } else { FenceOwner::Operator },
@@ -58,7 +58,7 @@ pub(super) fn observe_member(
         outage: outage(inputs, now, directions),
         run: observe_run(inputs, now, directions),
         is_in_window: blocking_window(inputs, first.scenario).is_some(),
-        places: names.enumerate().map(|(own, name)| Place(units.region_number(name).unwrap_or(own))).collect(),
+        places: names.enumerate().map(|(own, name)| UnitRegionId(units.region_number(name).unwrap_or(own))).collect(),
         databases: units.server_numbers(service).map(DatabaseId).collect(),
     };
     let shown_by = |to: RegionId| {
@@ -71,6 +71,9 @@ pub(super) fn observe_member(
         trust_stored_state(&mut member);
     }
     rank_regions(inputs, now, directions, &reading, &mut member);
+    if cfg!(any(test, feature = "sabotage")) {
+        member.assert_consistent();
+    }
     (member, reading)
 }
 
@@ -115,7 +118,13 @@ struct Effort {
     position: Option<usize>,
 }
 
-fn rank_regions(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>], reading: &Reading, member: &mut Member) {
+fn rank_regions(
+    inputs: Inputs<'_>,
+    now: Now,
+    directions: &[Direction<'_>],
+    reading: &Reading,
+    member: &mut ServiceState,
+) {
     let mut order: Vec<RegionId> = member.all().collect();
     order.sort_by_cached_key(|id| {
         let effort = match (*id, directions.len()) {
@@ -146,10 +155,10 @@ fn effort(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Effort {
 }
 
 /// The deliberate bug of [`Harm::StoredStateFences`].
-fn trust_stored_state(member: &mut Member) {
+fn trust_stored_state(member: &mut ServiceState) {
     for id in member.others().filter(|id| member[*id].database.takes_writes()).collect::<Vec<_>>() {
         member.regions[ACTIVE.0].traffic = Traffic::Here;
         let region = &mut member.regions[id.0];
-        (region.traffic, region.standing, region.extra) = (Traffic::Elsewhere, Standing::Replaced, Writes::None);
+        (region.traffic, region.succession, region.extra) = (Traffic::Elsewhere, Succession::Replaced, Writes::None);
     }
 }

@@ -31,34 +31,34 @@ use self::writes::measure;
 use crate::decide::context::Inputs;
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::decided::{DecidedUnit, UnitKey};
-use crate::decide::placement::decision::Ruling;
-use crate::decide::placement::duties::{Duties, duties};
-use crate::decide::placement::member::{ACTIVE, Data, Database, Member, Place, RegionId, Traffic};
+use crate::decide::placement::decision::ServiceDecision;
 use crate::decide::placement::observe::progress::unit_key;
-use crate::decide::placement::situation::{Losses, MemberId};
+use crate::decide::placement::service_state::{ACTIVE, Data, Database, RegionId, ServiceState, Traffic, UnitRegionId};
+use crate::decide::placement::situation::{Losses, ServiceId};
+use crate::decide::placement::work::{RequiredWork, required_work};
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
 use crate::model::{Now, ProbeName, RegionName, ReplicationPair, ScenarioSettings, ServiceName, Settings};
 
 /// A member and the decision of its unit, with the names and the amounts that people need.
 pub(crate) struct Assessment<'a> {
-    pub(crate) member: Member,
-    pub(crate) ruling: Ruling,
+    pub(crate) member: ServiceState,
+    pub(crate) decision: ServiceDecision,
     /// The directions that leave the active region. There is at least one.
     pub(crate) directions: Vec<Direction<'a>>,
     pub(crate) unit: Arc<DecidedUnit>,
-    id: MemberId,
+    id: ServiceId,
 }
 
 impl<'a> Assessment<'a> {
     /// Returns `None` if `directions` are not those of a member.
     pub(crate) fn new(unit: Arc<DecidedUnit>, directions: Vec<Direction<'a>>) -> Option<Self> {
         let id = *unit.ids.get(directions.first()?.service())?;
-        let (member, ruling) = (unit.situation.member(id).clone(), unit.decision.ruling(&unit.situation, id));
-        Some(Self { member, ruling, directions, unit, id })
+        let (member, decision) = (unit.situation.member(id).clone(), unit.decision.for_service(&unit.situation, id));
+        Some(Self { member, decision, directions, unit, id })
     }
 
-    pub(crate) fn duties(&self) -> Duties {
-        duties(&self.member, &self.ruling)
+    pub(crate) fn required_work(&self) -> RequiredWork {
+        required_work(&self.member, &self.decision)
     }
 
     pub(crate) fn service(&self) -> &'a ServiceName {
@@ -80,7 +80,7 @@ impl<'a> Assessment<'a> {
         self.member.others().find(|id| self.direction(*id).index == direction.index)
     }
 
-    /// Returns the amount behind [`Member::writes_only_in`].
+    /// Returns the amount behind [`ServiceState::writes_only_in`].
     pub(crate) fn amount_only_in(&self, holder: RegionId, other: RegionId) -> Amount {
         let reading = &self.unit.readings[self.id.0];
         let of_others = |losses: &Losses<Amount>| losses.beside(&self.member).unwrap_or(Amount::None);
@@ -108,7 +108,7 @@ impl<'a> Assessment<'a> {
         let amount = |pair: &ReplicationPair| {
             let scenario = ScenarioSettings { replication: vec![pair.clone()], ..whole.scenario.clone() };
             let (direction, mut region) = (Direction { scenario: &scenario, ..whole }, self.member[id]);
-            if region.data == Data::Fuller && is_loss_located && !has_lost_data(inputs, now, direction) {
+            if region.data == Data::AheadOfActive && is_loss_located && !has_lost_data(inputs, now, direction) {
                 region.data = Data::Service;
             }
             let measured = measure(inputs, now, direction, &region);
@@ -175,7 +175,7 @@ fn observe_unit(inputs: Inputs<'_>, now: Now, (first_service, region): &UnitKey)
             && matches!(observed.source(), Database::Writable | Database::Absent)
             && observed.traffic(home) == Traffic::Here
         {
-            unit.situation.apart = units.region_number(home).map(Place);
+            unit.situation.apart = units.region_number(home).map(UnitRegionId);
             unit.apart = Some((service.clone(), home.clone()));
         }
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
-use crate::decide::placement::member::Traffic;
+use crate::decide::placement::service_state::Traffic;
 use crate::decide::regions::stored::{Direction, last_move};
 use crate::detect::detector::Detector;
 use crate::model::sabotage::{Harm, is_caused};

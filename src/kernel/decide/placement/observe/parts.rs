@@ -1,9 +1,9 @@
 //! Compares the processes, applications and database names of a service with the state that they should be in.
 
 use crate::decide::context::Inputs;
-use crate::decide::placement::member::{Database, Repair, StrayPart, Traffic};
 use crate::decide::placement::observe::lost_primary::fails_for_lost_primary;
 use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::service_state::{Database, Repair, StrayPart, Traffic};
 use crate::decide::policy::{effective_mode, plan_duration};
 use crate::decide::regions::stored::{Direction, last_run_end};
 use crate::journal::state::run::RunLedger;

@@ -3,13 +3,13 @@
 use crate::decide::context::Inputs;
 use crate::decide::guards::guard::GuardContext;
 use crate::decide::guards::target::{StandbyApplication, fitness_guards};
-use crate::decide::placement::member::{Application, Database, Fitness, Region, Replication, Traffic};
 use crate::decide::placement::observe::fences::is_target_cut_off;
 use crate::decide::placement::observe::identity::data;
 use crate::decide::placement::observe::parts::has_standby_application_failed;
 use crate::decide::placement::observe::servers::{Observed, missing_databases};
 use crate::decide::placement::observe::standing::standing;
 use crate::decide::placement::observe::writes::{Measurement, measure};
+use crate::decide::placement::service_state::{Application, Database, Fitness, Region, Replication, Traffic};
 use crate::decide::regions::stored::{Direction, last_move};
 use crate::journal::state::run::RunLedger;
 use crate::model::response::service_roles::{Consent, PendingReason};
@@ -49,7 +49,7 @@ pub(super) fn observe_region(
             || (directions.len() > 1 && application != Application::Up && was_left_for_application(inputs, direction)),
         ..Region::new(database, traffic)
     };
-    region.standing = standing(inputs, observed, direction, &region);
+    region.succession = standing(inputs, observed, direction, &region);
     let measurement = measure(inputs, now, direction, &region);
     (region.lacks, region.extra) = measurement.classes;
     // An operator who has it rejoin has said that its writers are not the clients.

@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::target::data_loss_hold;
-use crate::decide::placement::member::{Move, MoveKind, MoveStage, Pace, RegionId, Router, Run, Traffic};
 use crate::decide::placement::observe::fault::MIN_SWITCHOVER_TIME;
 use crate::decide::placement::observe::fences::has_source_died;
 use crate::decide::placement::observe::progress::{arrived_member, progress};
 use crate::decide::placement::observe::servers::Observed;
-use crate::decide::placement::situation::{MemberId, Phase};
+use crate::decide::placement::service_state::{
+    Move, MoveKind, MoveProgress, MoveStage, RegionId, Router, Run, Traffic,
+};
+use crate::decide::placement::situation::{Phase, ServiceId};
 use crate::decide::policy::{decide_by, plan_duration};
 use crate::decide::regions::parts::scenario_of_run;
 use crate::decide::regions::stored::{Direction, last_move, last_run_end};
@@ -74,7 +76,7 @@ pub(super) fn move_phase(
     inputs: Inputs<'_>,
     now: Now,
     direction: Direction<'_>,
-    moving: Option<MemberId>,
+    moving: Option<ServiceId>,
 ) -> Option<Phase> {
     if arrived_member(inputs, now, direction).is_some() {
         return Some(Phase::Arrived);
@@ -137,7 +139,7 @@ impl<'a> Watch<'a> {
             to,
             kind,
             stage: self.stage(),
-            pace: self.pace(),
+            progress: self.progress(),
             is_ending: run.abort.is_some(),
             is_source_lost: self.observed().is_source_lost() && (!run.has_begun_move() || self.has_overdue_fence()),
             is_acceptance_outdated: self.is_acceptance_outdated(),
@@ -215,7 +217,7 @@ impl<'a> Watch<'a> {
             && self.observed().traffic(&pair.to) == Traffic::Elsewhere
     }
 
-    fn pace(self) -> Pace {
+    fn progress(self) -> MoveProgress {
         let Self { inputs, now, direction, run } = self;
         let scenario = scenario_of_run(inputs.settings, direction.scenario, Some(run));
         let is_stopped = self.has_long_stop();
@@ -225,25 +227,25 @@ impl<'a> Watch<'a> {
         let is_operators_choice = matches!(run.purpose, Purpose::Manual { .. }) && run.incident.is_none();
         let is_overtaken = run.may_have_promoted() && stops().any(|stop| stop.reason == StopReason::StrandedWrites);
         if self.is_target_lost() || (is_stopped && is_unfit()) {
-            Pace::TargetLost
+            MoveProgress::TargetLost
         } else if run.is_switchover() && !run.may_have_promoted() && has_source_died(inputs, now, direction, run) {
-            Pace::SourceLost
+            MoveProgress::SourceLost
         } else if is_overtaken && !is_operators_choice {
-            Pace::Overtaken
+            MoveProgress::Overtaken
         } else if is_stopped && run.purpose == Purpose::Automatic && stops().any(is_for_failed_fence) {
-            Pace::FenceFailed
+            MoveProgress::FenceFailed
         } else if run.paused.is_some() || self.open_steps().any(|step| self.is_for_person(step)) {
-            Pace::Halted
+            MoveProgress::Halted
         } else if self.is_overdue() {
-            Pace::Overdue
+            MoveProgress::Overdue
         } else if is_stopped
             || self.router_failing_for().max(self.start_failing_for()) >= Some(self.patience(MIN_PATIENCE_WITH_CALL))
         {
-            Pace::Stuck
+            MoveProgress::Stuck
         } else if run.is_parked() {
-            Pace::Halted
+            MoveProgress::Halted
         } else {
-            Pace::Advancing
+            MoveProgress::Advancing
         }
     }
 

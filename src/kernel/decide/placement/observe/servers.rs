@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
-use crate::decide::placement::member::{Database, Traffic};
 use crate::decide::placement::observe::names::Names;
+use crate::decide::placement::service_state::{Database, Traffic};
 use crate::decide::regions::parts::promotions;
 use crate::decide::regions::stored::{Direction, active_directions, last_run_end};
 use crate::detect::detector::Detector;

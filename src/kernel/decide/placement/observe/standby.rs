@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
-use crate::decide::placement::member::{Database, Traffic};
 use crate::decide::placement::observe::identity::is_fuller_copy;
 use crate::decide::placement::observe::progress::{arrived_member, progress};
 use crate::decide::placement::observe::servers::{Observed, is_empty, streams_from};
+use crate::decide::placement::service_state::{Database, Traffic};
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::stored::{Direction, store_pending, wake_at};
 use crate::decide::replication::loss::record_loss_of;

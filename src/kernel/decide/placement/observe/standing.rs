@@ -1,8 +1,8 @@
 //! Compares the journal's account of a region that was left behind with the epochs that the servers hold.
 
 use crate::decide::context::Inputs;
-use crate::decide::placement::member::{Data, Region, Replication, Standing};
 use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::service_state::{Data, Region, Replication, Succession};
 use crate::decide::regions::stored::{Direction, last_move};
 use crate::detect::detector::Detector;
 use crate::journal::state::run::RunLedger;
@@ -15,15 +15,15 @@ pub(super) fn standing(
     observed: Observed<'_>,
     direction: Direction<'_>,
     region: &Region,
-) -> Standing {
+) -> Succession {
     if region.replication == Replication::ToActive {
-        return Standing::Current;
+        return Succession::Current;
     }
     if region.data == Data::Empty && region.database.takes_writes() && region.replication == Replication::None {
-        return Standing::Replaced;
+        return Succession::Replaced;
     }
     let Some(pending) = direction.pending(inputs.ledger).filter(|pending| pending.is_stale) else {
-        return Standing::Current;
+        return Succession::Current;
     };
     let is_replaced = match pending.reason {
         // The operator who chose against it may have aborted that command.
@@ -35,7 +35,7 @@ pub(super) fn standing(
         }
         PendingReason::Lost | PendingReason::Orphaned => false,
     };
-    if is_replaced { Standing::Replaced } else { Standing::Outdated }
+    if is_replaced { Succession::Replaced } else { Succession::Outdated }
 }
 
 /// True if the epochs of a former primary and its successor do not fit the move that the journal knows.

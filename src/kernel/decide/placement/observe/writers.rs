@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
-use crate::decide::placement::member::{Database, Traffic};
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::writes::STEADY_WRITES;
+use crate::decide::placement::service_state::{Database, Traffic};
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::detect::detector::Detector;
 use crate::model::{Now, Role, Truth};

@@ -4,10 +4,10 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::placement::amount::Amount;
-use crate::decide::placement::member::{Data, Database, Region, Replication, Standing, Traffic, Writes};
 use crate::decide::placement::observe::progress::progress;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standing::is_move_disputed;
+use crate::decide::placement::service_state::{Data, Database, Region, Replication, Succession, Traffic, Writes};
 use crate::decide::regions::parts::scenario_of_run;
 use crate::decide::regions::stored::Direction;
 use crate::decide::replication::loss::{Comparison, compare_primaries};
@@ -39,14 +39,14 @@ pub(super) fn measure(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, re
     let accepted = match run {
         Some(run) => accepted_loss(run),
         // The guard on a standby's lag does not apply without an RPO.
-        None if rpo == Amount::None && !region.database.takes_writes() && region.standing == Standing::Current => {
+        None if rpo == Amount::None && !region.database.takes_writes() && region.succession == Succession::Current => {
             Amount::Unknown
         }
         None => Amount::None,
     };
     let (lacks, extra) = (meter.lacks(run), meter.extra(run));
     // The RPO is for standbys. It takes a person to go back to a region that was left behind.
-    let limit = if region.standing == Standing::Current { rpo.max(accepted) } else { accepted };
+    let limit = if region.succession == Succession::Current { rpo.max(accepted) } else { accepted };
     Measurement { lacks, extra, classes: (lacks.class(limit), extra.class(rpo)), is_in_use: meter.is_in_use(run) }
 }
 
@@ -82,7 +82,7 @@ impl Meter<'_> {
         if self.region.replication == Replication::ToActive {
             return Amount::None;
         }
-        if self.region.standing != Standing::Current {
+        if self.region.succession != Succession::Current {
             return self.written_since_move();
         }
         let scenario = scenario_of_run(self.inputs.settings, scenario, run);
@@ -137,13 +137,13 @@ impl Meter<'_> {
     fn extra(&self, run: Option<&RunLedger>) -> Amount {
         let region = self.region;
         match region.data {
-            Data::Fuller => return Amount::Unknown,
+            Data::AheadOfActive => return Amount::Unknown,
             Data::Empty | Data::Foreign => return Amount::None,
             Data::Service | Data::Tested => {}
         }
         let per_database = self.observed.pairs().map(|(source, target)| match run {
             Some(run) if run.may_have_promoted() => self.written_to_target(run, source, target),
-            _ if region.standing != Standing::Current => self.written_to_former_primary(target),
+            _ if region.succession != Succession::Current => self.written_to_former_primary(target),
             _ => match target.role() {
                 Some(Role::Primary) => self.written_after_promotion_by_hand(source, target),
                 Some(Role::Replica) if may_lack_log_of(source, target) || self.may_be_promoted_unseen() => {

@@ -2,8 +2,8 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::new_side::is_dormant;
-use crate::decide::placement::member::Traffic;
 use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::service_state::Traffic;
 use crate::decide::regions::stored::open_incident;
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::engine::commands::lookup::no_such_scenario;

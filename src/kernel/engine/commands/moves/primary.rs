@@ -5,12 +5,14 @@ use crate::decide::guards::admit::{Occasion, Request, admit};
 use crate::decide::placement::advice::{advise, cost_of, failover_command, is_stay_contested};
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::choices::Obstacle;
-use crate::decide::placement::member::{ACTIVE, Data, Database, MoveKind, MoveStage, Pace, RegionId, Traffic};
 use crate::decide::placement::observe::fences::fencing_move;
 use crate::decide::placement::observe::parts::stopped_processes;
 use crate::decide::placement::observe::progress::arrived_member;
 use crate::decide::placement::observe::servers::{Observed, missing_databases};
 use crate::decide::placement::observe::{Assessment, assess};
+use crate::decide::placement::service_state::{
+    ACTIVE, Data, Database, MoveKind, MoveProgress, MoveStage, RegionId, Traffic,
+};
 use crate::decide::regions::stored::{Direction, active_directions, store_abandoned, store_pending};
 use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change, with_smaller_loss};
 use crate::event::permissions::Authorized;
@@ -43,7 +45,7 @@ pub(crate) fn reinstate(
 ) -> Result<Answer, Refusal> {
     let (inputs, service, region) = (cx.inputs(), first.service(), &first.pair.from);
     let assessment = require_assessment(cx.settings, inputs, now, service)?;
-    if assessment.ruling.choice(ACTIVE).obstacle == Some(Obstacle::Down) {
+    if assessment.decision.choice(ACTIVE).obstacle == Some(Obstacle::Down) {
         let choices = advise(inputs, now, service);
         return Err(Refusal::new(MoveRefusal::ActiveRegionDown { service, region, choices: &choices }));
     }
@@ -199,7 +201,7 @@ pub(crate) fn check_order(
         let is_held = member[region].database == Database::Fenced && run.promotions().all(|step| run.is_done(step));
         current.to == region
             && !is_held
-            && current.pace == Pace::Advancing
+            && current.progress == MoveProgress::Advancing
             && (is_failover || current.stage >= MoveStage::Promoted)
             && run.abort.is_none()
             && !has_outdated_step(inputs.settings, run)

@@ -2,9 +2,9 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
-use crate::decide::placement::member::Database;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standby::{is_away, standby_fact, standby_state};
+use crate::decide::placement::service_state::Database;
 use crate::decide::regions::source::{DISCARD_PARAMETER, check_overwrite, check_source};
 use crate::decide::regions::stored::{Direction, store_pending};
 use crate::decide::regions::target::time_for_rejoin;

@@ -1,13 +1,13 @@
 //! A double of what surrounds the real `decide`: the journal, the probes, and runs that take one step at a time.
 
 use super::world::{Api, Role, World};
-use crate::decide::placement::decision::{Ruling, decide, failover_objection};
-use crate::decide::placement::duties::{Action, Upkeep, breaks_silence, duties};
-use crate::decide::placement::member::{
-    ACTIVE, Answer, Control, Database, FenceOwner, Fitness, Member, Move, MoveKind, MoveStage, Outage, OutageStage,
-    Pace, Place, Region, RegionId, Replication, Router, Run, Standing, Traffic, Writes,
+use crate::decide::placement::decision::{ServiceDecision, decide, failover_objection};
+use crate::decide::placement::service_state::{
+    ACTIVE, Answer, Control, Database, FenceOwner, Fitness, Move, MoveKind, MoveProgress, MoveStage, Outage,
+    OutageStage, Region, RegionId, Replication, Router, Run, ServiceState, Succession, Traffic, UnitRegionId, Writes,
 };
-use crate::decide::placement::situation::{MemberId, Phase, Situation, UnitMove};
+use crate::decide::placement::situation::{Phase, ServiceId, Situation, UnitMove};
+use crate::decide::placement::work::{Action, StandbyWork, breaks_silence, required_work};
 
 /// A rule of the design that the daemon is made to go without, by hiding from it what the rule depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ enum Entry {
     None,
     /// It is a standby that has yet to follow the active region.
     Orphaned,
-    LeftBehind(Standing),
+    LeftBehind(Succession),
     /// The same, and it is not rejoined without a command.
     Kept,
 }
@@ -74,12 +74,13 @@ pub struct Daemon {
 }
 
 /// Returns the decision for a unit of one.
-fn ruling(member: &Member) -> Ruling {
-    let (id, mut by_loss) = (MemberId(0), member.places.clone());
+fn for_service(member: &ServiceState) -> ServiceDecision {
+    let (id, mut by_loss) = (ServiceId(0), member.places.clone());
     by_loss.sort_by_key(|place| member.regions[place.0].rank);
-    let ongoing = member.current_move().map(|current| UnitMove { phase: Phase::Open(id), to: Place(current.to.0) });
+    let ongoing =
+        member.current_move().map(|current| UnitMove { phase: Phase::Open(id), to: UnitRegionId(current.to.0) });
     let situation = Situation { members: vec![member.clone()], by_loss, ongoing, apart: None };
-    decide(&situation).ruling(&situation, id)
+    decide(&situation).for_service(&situation, id)
 }
 
 impl Daemon {
@@ -115,7 +116,7 @@ impl Daemon {
     /// True if the decision pages even in a maintenance window.
     pub fn pages_in_window(&self, world: &World, omitted: Option<Omitted>) -> bool {
         let member = self.member(world, omitted);
-        duties(&member, &ruling(&member)).conflict.is_some_and(|conflict| breaks_silence(&member, conflict))
+        required_work(&member, &for_service(&member)).conflict.is_some_and(|conflict| breaks_silence(&member, conflict))
     }
 
     /// An accepted loss does not cover the writes that clients make afterwards.
@@ -149,7 +150,7 @@ impl Daemon {
         RegionId(self.order().iter().position(|other| *other == region).expect("a region"))
     }
 
-    fn member(&self, world: &World, omitted: Option<Omitted>) -> Member {
+    fn member(&self, world: &World, omitted: Option<Omitted>) -> ServiceState {
         let mut regions: Vec<Region> = self.order().into_iter().map(|region| self.observe(world, region)).collect();
         let active = world.sites[self.active];
         let mut by_loss: Vec<(u32, usize)> =
@@ -180,7 +181,7 @@ impl Daemon {
             has_worsened: self.has_worsened && omitted != Some(Omitted::Rule6),
             repair: None,
         };
-        Member {
+        ServiceState {
             control: Control::Ours,
             regions,
             fence: FenceOwner::Daemon,
@@ -188,7 +189,7 @@ impl Daemon {
             outage: (is_down && !(is_own_fence && active.role == Role::Fenced)).then_some(outage),
             run: self.attempt.map(|attempt| Run::Move(self.observe_move(world, attempt, omitted))),
             is_in_window: self.is_in_window,
-            places: (0..self.entries.len()).map(Place).collect(),
+            places: (0..self.entries.len()).map(UnitRegionId).collect(),
             databases: Vec::new(),
         }
     }
@@ -253,10 +254,10 @@ impl Daemon {
                 _ if !site.is_up && traffic == Traffic::Here => Writes::Unknown,
                 _ => class(extra),
             },
-            standing: match self.entries[region] {
+            succession: match self.entries[region] {
                 Entry::LeftBehind(standing) => standing,
-                Entry::Kept => Standing::Outdated,
-                Entry::None | Entry::Orphaned => Standing::Current,
+                Entry::Kept => Succession::Outdated,
+                Entry::None | Entry::Orphaned => Succession::Current,
             },
             awaits_rejoin: self.entries[region] != Entry::None,
             was_tried: self.tried[region],
@@ -266,18 +267,18 @@ impl Daemon {
 
     fn observe_move(&self, world: &World, attempt: Attempt, omitted: Option<Omitted>) -> Move {
         let is_promoted = attempt.stage == MoveStage::Promoted;
-        let pace = match () {
-            () if !world.sites[attempt.to].is_up => Pace::TargetLost,
-            () if is_promoted && self.is_overtaken(world, attempt, omitted) => Pace::Overtaken,
-            () if !world.works(attempt.to) => Pace::Overdue,
-            () if attempt.has_met_failure && omitted != Some(Omitted::Rule2) => Pace::Stuck,
-            () => Pace::Advancing,
+        let progress = match () {
+            () if !world.sites[attempt.to].is_up => MoveProgress::TargetLost,
+            () if is_promoted && self.is_overtaken(world, attempt, omitted) => MoveProgress::Overtaken,
+            () if !world.works(attempt.to) => MoveProgress::Overdue,
+            () if attempt.has_met_failure && omitted != Some(Omitted::Rule2) => MoveProgress::Stuck,
+            () => MoveProgress::Advancing,
         };
         Move {
             to: self.id_of(attempt.to),
             kind: attempt.kind,
             stage: attempt.stage,
-            pace,
+            progress,
             is_ending: false,
             is_source_lost: !world.sites[self.active].is_up,
             is_acceptance_outdated: attempt.is_loss_accepted
@@ -302,8 +303,8 @@ impl Daemon {
     pub fn step(&mut self, world: &mut World, omitted: Option<Omitted>) {
         self.track(world);
         let member = self.member(world, omitted);
-        let ruling = ruling(&member);
-        let (duties, order) = (duties(&member, &ruling), self.order());
+        let decision = for_service(&member);
+        let (work, order) = (required_work(&member, &decision), self.order());
         if member.outage.is_none() && self.attempt.is_none() {
             self.answer = None;
             self.tried.fill(false);
@@ -317,18 +318,18 @@ impl Daemon {
             // No run is admitted.
             return;
         }
-        for (id, upkeep) in duties.upkeep {
+        for (id, upkeep) in work.upkeep {
             let region = order[id.0];
             match upkeep {
-                Upkeep::Fence => return world.sites[region].role = Role::Fenced,
-                Upkeep::Rejoin if self.may_rejoin(world, region) => return self.rejoin(world, region),
-                Upkeep::Rejoin => {}
+                StandbyWork::Fence => return world.sites[region].role = Role::Fenced,
+                StandbyWork::Rejoin if self.may_rejoin(world, region) => return self.rejoin(world, region),
+                StandbyWork::Rejoin => {}
             }
         }
-        match duties.action {
+        match work.action {
             Action::FailOver(to) if self.is_auto || self.answer == Some(true) => {
                 let is_open =
-                    ruling.choice(to).is_affordable() && failover_objection(&member, ruling.choice(to)).is_none();
+                    decision.choice(to).is_affordable() && failover_objection(&member, decision.choice(to)).is_none();
                 let is_lossless = world.is_writable(self.active) && world.source_of(order[to.0]) == Some(self.active);
                 if is_open {
                     self.start(world, order[to.0], if is_lossless { MoveKind::Lossless } else { MoveKind::Failover });
@@ -339,7 +340,7 @@ impl Daemon {
             Action::RestoreTraffic if self.is_auto => self.restore_traffic(world),
             Action::Adopt(id) => {
                 let (old, is_kept) = (self.active, member[id].lacks > Writes::WithinRpo);
-                self.activate(world, order[id.0], Standing::Outdated);
+                self.activate(world, order[id.0], Succession::Outdated);
                 if is_kept {
                     self.entries[old] = Entry::Kept;
                 }
@@ -361,7 +362,7 @@ impl Daemon {
             self.has_served[region] |= region != self.active && world.traffic == region && site.role == Role::Primary;
             match (self.entries[region], site.role) {
                 (Entry::Orphaned, Role::Primary) if self.attempt.is_none() && world.is_writable(self.active) => {
-                    self.entries[region] = Entry::LeftBehind(Standing::Outdated);
+                    self.entries[region] = Entry::LeftBehind(Succession::Outdated);
                 }
                 _ if world.source_of(region) == Some(self.active) => self.entries[region] = Entry::None,
                 _ => {}
@@ -424,20 +425,20 @@ impl Daemon {
             _ if world.api != Api::Works => attempt.has_met_failure = true,
             _ => {
                 world.traffic = attempt.to;
-                return self.activate(world, attempt.to, Standing::Replaced);
+                return self.activate(world, attempt.to, Succession::Replaced);
             }
         }
         self.attempt = Some(attempt);
     }
 
-    fn activate(&mut self, world: &mut World, to: usize, old_side: Standing) {
+    fn activate(&mut self, world: &mut World, to: usize, old_side: Succession) {
         // A standby that is stopped counts as one that works, because whoever moves there starts it.
         world.sites[self.active].is_stopped = false;
         for region in 0..self.entries.len() {
             self.entries[region] = match self.entries[region] {
                 _ if region == to => Entry::None,
                 _ if region == self.active => Entry::LeftBehind(old_side),
-                Entry::None if world.sites[region].role == Role::Primary => Entry::LeftBehind(Standing::Outdated),
+                Entry::None if world.sites[region].role == Role::Primary => Entry::LeftBehind(Succession::Outdated),
                 Entry::None => Entry::Orphaned,
                 earlier => earlier,
             };
@@ -451,13 +452,13 @@ impl Daemon {
         let Some(attempt) = self.attempt.take() else { return };
         self.tried[attempt.to] = true;
         if attempt.stage == MoveStage::Promoted && world.sites[attempt.to].role == Role::Primary {
-            self.entries[attempt.to] = Entry::LeftBehind(Standing::Replaced);
+            self.entries[attempt.to] = Entry::LeftBehind(Succession::Replaced);
         }
     }
 
     fn reinstate(&mut self, world: &mut World) {
         for region in 0..self.entries.len() {
-            if self.entries[region] == Entry::LeftBehind(Standing::Replaced) && world.is_writable(region) {
+            if self.entries[region] == Entry::LeftBehind(Succession::Replaced) && world.is_writable(region) {
                 world.sites[region].role = Role::Fenced;
             }
         }
@@ -480,7 +481,7 @@ impl Daemon {
         let member = self.member(world, omitted);
         let target = member.current_move().map(|current| current.to);
         let has_work = |id: RegionId| id != ACTIVE || !world.is_writable(self.active) || world.traffic != self.active;
-        let mut offers = ruling(&member).choices.into_iter().filter(|choice| choice.obstacle.is_none());
+        let mut offers = for_service(&member).choices.into_iter().filter(|choice| choice.obstacle.is_none());
         let offer = offers.find(|choice| Some(choice.region) != target && has_work(choice.region))?;
         Some(self.order()[offer.region.0])
     }
@@ -499,7 +500,7 @@ impl Daemon {
         for other in
             (0..self.entries.len()).filter(|other| *other != region && world.sites[*other].role == Role::Primary)
         {
-            self.entries[other] = Entry::LeftBehind(Standing::Replaced);
+            self.entries[other] = Entry::LeftBehind(Succession::Replaced);
         }
         self.has_served.fill(false);
         if world.api == Api::Silent {

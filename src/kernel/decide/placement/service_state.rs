@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 
 /// What the servers, the traffic and the journal say about one service of a unit.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Member {
+pub(crate) struct ServiceState {
     pub(crate) control: Control,
     /// The region that the journal calls active comes first.
     pub(crate) regions: Vec<Region>,
-    /// It matters only while the active database is fenced.
+    /// Who may lift the fence of the active database. It matters only while there is one.
     pub(crate) fence: FenceOwner,
     pub(crate) router: Router,
     /// The open incident of the active region.
@@ -18,21 +18,22 @@ pub(crate) struct Member {
     pub(crate) run: Option<Run>,
     /// True during a maintenance window.
     pub(crate) is_in_window: bool,
-    /// The unit's number for each of `regions`.
-    pub(crate) places: Vec<Place>,
-    /// Empty for a service that shares nothing.
+    /// The unit's ID for each of `regions`.
+    pub(crate) places: Vec<UnitRegionId>,
+    /// The databases that it uses, by which two members tell what they share. Empty for a service that shares nothing.
     pub(crate) databases: Vec<DatabaseId>,
 }
 
-/// A region, as all members of a unit number it. They need not list the same regions.
+/// A region, as all members of a unit number it. Each member has a [`RegionId`] of its own for it, because members
+/// need not list the same regions, or in the same order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Place(pub(crate) usize);
+pub(crate) struct UnitRegionId(pub(crate) usize);
 
 /// A database server, as all members of a unit number it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct DatabaseId(pub(crate) usize);
 
-/// The position of a region in [`Member::regions`].
+/// The position of a region in [`ServiceState::regions`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct RegionId(pub(crate) usize);
 
@@ -64,7 +65,7 @@ pub(crate) struct Region {
     pub(crate) lacks: Writes,
     /// The clients' writes that this region has and the active one lacks. Those that were given up do not count.
     pub(crate) extra: Writes,
-    pub(crate) standing: Standing,
+    pub(crate) succession: Succession,
     /// True if the journal says that it has yet to become a standby.
     pub(crate) awaits_rejoin: bool,
     /// True if a move there was given up during this outage, or if the last move left an application there that
@@ -106,8 +107,9 @@ pub(crate) enum Database {
 /// Whose data a region holds, the most valuable first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Data {
-    /// The service's, with a part that the active region has lost.
-    Fuller,
+    /// The service's, with writes that the active database once had and has lost, as after a restore from an older
+    /// disk. This may be their last copy, so only a person overwrites it.
+    AheadOfActive,
     Service,
     /// The service's, with writes that are probably a test's. It is the last choice.
     Tested,
@@ -157,10 +159,10 @@ pub(crate) enum Traffic {
     Elsewhere,
 }
 
-/// What has been decided about a region's data.
+/// Whether the active region has taken the place of this one. Only then may this one be fenced and overwritten.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Standing {
-    /// Nothing: it is the active region, a standby, or one that somebody has promoted.
+pub(crate) enum Succession {
+    /// It has not: this is the active region, a standby, or one that somebody has promoted.
     Current,
     /// The journal says that it was left behind. Only the traffic can confirm that.
     Outdated,
@@ -173,8 +175,8 @@ pub(crate) enum Standing {
 pub(crate) enum FenceOwner {
     /// It is this daemon's own fence or hold.
     Daemon,
-    /// The same, but the daemon has failed to lift it, or has no plan that would.
-    DaemonInVain,
+    /// It is this daemon's too, but every attempt to lift it has failed, or no plan would lift it. A person must act.
+    DaemonCannotLift,
     Operator,
 }
 
@@ -264,7 +266,7 @@ pub(crate) struct Move {
     pub(crate) to: RegionId,
     pub(crate) kind: MoveKind,
     pub(crate) stage: MoveStage,
-    pub(crate) pace: Pace,
+    pub(crate) progress: MoveProgress,
     /// True once it is being aborted.
     pub(crate) is_ending: bool,
     /// True if the databases that it leaves are lost, which its own fence does not explain.
@@ -302,7 +304,7 @@ pub(crate) enum MoveStage {
 
 /// How a move is getting on. Only what has lasted counts as trouble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Pace {
+pub(crate) enum MoveProgress {
     Advancing,
     /// It waits for a person, or has only just stopped.
     Halted,
@@ -362,7 +364,7 @@ impl Region {
             lacks: Writes::None,
             extra: Writes::None,
 
-            standing: Standing::Current,
+            succession: Succession::Current,
             awaits_rejoin: false,
             was_tried: false,
             rank: 0,
@@ -381,7 +383,7 @@ pub(crate) enum Clients {
     Unobserved,
 }
 
-impl Index<RegionId> for Member {
+impl Index<RegionId> for ServiceState {
     type Output = Region;
 
     fn index(&self, id: RegionId) -> &Region {
@@ -389,7 +391,7 @@ impl Index<RegionId> for Member {
     }
 }
 
-impl Member {
+impl ServiceState {
     pub(crate) fn all(&self) -> impl Iterator<Item = RegionId> + use<> {
         (0..self.regions.len()).map(RegionId)
     }
@@ -399,7 +401,7 @@ impl Member {
         self.all().skip(1)
     }
 
-    pub(crate) fn region_at(&self, place: Place) -> Option<RegionId> {
+    pub(crate) fn region_at(&self, place: UnitRegionId) -> Option<RegionId> {
         self.places.iter().position(|own| *own == place).map(RegionId)
     }
 
@@ -424,6 +426,20 @@ impl Member {
                 Traffic::Unknown => self.router != Router::Fails,
                 Traffic::Here | Traffic::Elsewhere => true,
             }
+    }
+
+    /// Panics if the fields contradict each other. The decision relies on each of these, and checks none.
+    pub(crate) fn assert_consistent(&self) {
+        let active = self[ACTIVE];
+        assert!(self.regions.len() >= 2 && self.places.len() == self.regions.len(), "regions: {self:?}");
+        assert!(self.all().all(|id| self.region_at(self.places[id.0]) == Some(id)), "a region twice: {self:?}");
+        // The other regions are measured against the active one.
+        assert_eq!((active.lacks, active.extra, active.succession), (Writes::None, Writes::None, Succession::Current));
+        assert!(self.current_move().is_none_or(|current| self.others().any(|id| id == current.to)), "move: {self:?}");
+        for region in &self.regions {
+            let needs_primary = region.is_partly_promoted || region.is_in_use;
+            assert!(!needs_primary || region.database == Database::Writable, "no primary: {region:?}");
+        }
     }
 
     /// Returns the clients' writes that `holder` has and `other` lacks.
@@ -482,7 +498,7 @@ impl Member {
     fn is_newly_promoted(&self, id: RegionId) -> bool {
         let region = self[id];
         let is_target = self.current_move().is_some_and(|current| current.to == id);
-        let is_current = region.standing == Standing::Current && region.lacks <= Writes::WithinRpo;
+        let is_current = region.succession == Succession::Current && region.lacks <= Writes::WithinRpo;
         matches!(region.database, Database::Writable | Database::Fenced) && (is_target || is_current)
     }
 }

@@ -3,17 +3,18 @@
 use serde::{Deserialize, Serialize};
 
 use crate::decide::placement::choices::{Choice, Obstacle, own_choice};
-use crate::decide::placement::decision::{Course, Ending, Ruling};
-use crate::decide::placement::member::{
-    ACTIVE, Answer, Clients, Control, Data, Database, FenceOwner, Fitness, Member, Move, MoveKind, MoveStage,
-    OutageStage, Pace, RegionId, Replication, Router, Run, Standing, StrayPart, Traffic, Writes,
+use crate::decide::placement::decision::{Ending, Relocation, ServiceDecision};
+use crate::decide::placement::service_state::{
+    ACTIVE, Answer, Clients, Control, Data, Database, FenceOwner, Fitness, Move, MoveKind, MoveProgress, MoveStage,
+    OutageStage, RegionId, Replication, Router, Run, ServiceState, StrayPart, Succession, Traffic, Writes,
 };
 
+/// What one service needs now, from the daemon and from people.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Duties {
+pub(crate) struct RequiredWork {
     pub(crate) action: Action,
     /// The work on regions from which the service does not serve.
-    pub(crate) upkeep: Vec<(RegionId, Upkeep)>,
+    pub(crate) upkeep: Vec<(RegionId, StandbyWork)>,
     /// What only an operator can resolve, and the region that shows it.
     pub(crate) conflict: Option<(Conflict, RegionId)>,
 }
@@ -48,15 +49,16 @@ pub(crate) enum Action {
     EndRun(Ending),
 }
 
+/// What a region needs to become a standby.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Upkeep {
+pub(crate) enum StandbyWork {
     /// Stop its writes.
     Fence,
     /// Save what only it has, and make it a standby.
     Rejoin,
 }
 
-/// The most urgent comes first.
+/// A state that the daemon must not resolve by itself, so that it pages. The most urgent comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Conflict {
@@ -74,9 +76,9 @@ pub(crate) enum Conflict {
     ProcessStopped,
 }
 
-pub(crate) fn duties(member: &Member, ruling: &Ruling) -> Duties {
+pub(crate) fn required_work(member: &ServiceState, decision: &ServiceDecision) -> RequiredWork {
     let (action, conflict) = match member.control {
-        Control::Ours => return with_own_journal(member, ruling),
+        Control::Ours => return with_own_journal(member, decision),
         Control::OtherDaemon if is_move_needless(member) => {
             (Action::EndRun(Ending::BetterChoice(ACTIVE)), Some(Conflict::OtherDaemon))
         }
@@ -88,71 +90,77 @@ pub(crate) fn duties(member: &Member, ruling: &Ruling) -> Duties {
         },
     };
     let action = if action == Action::Wait && has_refusal_lapsed(member) { Action::AskAgain } else { action };
-    Duties { action, upkeep: Vec::new(), conflict: conflict.map(|conflict| (conflict, ACTIVE)) }
+    RequiredWork { action, upkeep: Vec::new(), conflict: conflict.map(|conflict| (conflict, ACTIVE)) }
 }
 
 /// True if the service serves, and its failover has stopped before the fence.
-fn is_move_needless(member: &Member) -> bool {
+fn is_move_needless(member: &ServiceState) -> bool {
     member.serves(ACTIVE)
         && member.current_move().is_some_and(|current| {
             current.kind != MoveKind::Planned
-                && current.pace != Pace::Advancing
+                && current.progress != MoveProgress::Advancing
                 && current.stage == MoveStage::Preparing
                 && !current.is_ending
         })
 }
 
-fn has_refusal_lapsed(member: &Member) -> bool {
+fn has_refusal_lapsed(member: &ServiceState) -> bool {
     member.outage.is_some_and(|outage| outage.answer == Answer::Refused && outage.has_worsened)
 }
 
-fn with_own_journal(member: &Member, ruling: &Ruling) -> Duties {
-    let action = match (member.current_move(), ruling.course) {
-        (_, Course::GiveUp(ending)) => Action::EndRun(ending),
-        (Some(current), Course::Join(_)) if keeps_unit_from_leaving(member, current) => {
+fn with_own_journal(member: &ServiceState, decision: &ServiceDecision) -> RequiredWork {
+    let action = match (member.current_move(), decision.relocation) {
+        (_, Relocation::GiveUp(ending)) => Action::EndRun(ending),
+        (Some(current), Relocation::Join(_)) if keeps_unit_from_leaving(member, current) => {
             Action::EndRun(Ending::UnitMoves)
         }
         (Some(current), _) => support_move(member, current),
-        (None, Course::Move(_) | Course::Join(_))
+        (None, Relocation::Move(_) | Relocation::Join(_))
             if matches!(member.run, Some(Run::Rejoin { .. } | Run::Reinstate { .. })) =>
         {
             Action::EndRun(Ending::UnitMoves)
         }
-        (None, Course::Move(region) | Course::Join(region)) => Action::TakePart(region),
-        (None, Course::Adopt(region)) => Action::Adopt(region),
-        (None, Course::Remain) => {
-            let remedy = remedy(member, ruling);
+        (None, Relocation::Move(region) | Relocation::Join(region)) => Action::TakePart(region),
+        (None, Relocation::Adopt(region)) => Action::Adopt(region),
+        (None, Relocation::Remain) => {
+            let remedy = remedy(member, decision);
             run_in_the_way(member, remedy).map_or(remedy, Action::EndRun)
         }
     };
     let upkeep: Vec<_> =
-        member.others().filter_map(|id| Some((id, upkeep(member, ruling.course, id, action)?))).collect();
+        member.others().filter_map(|id| Some((id, upkeep(member, decision.relocation, id, action)?))).collect();
     // No fence starts in a maintenance window.
     let is_left_writable = |id: RegionId| member.is_in_window && member[id].database.takes_writes();
     let conflicts = member.others().filter(|id| is_left_writable(*id) || upkeep.iter().all(|(other, _)| other != id));
     let conflict = conflicts.filter_map(|id| Some((conflict(member, id, action)?, id))).chain(unrepaired(member)).min();
-    let is_settled = |id| member[id].database != Database::Unknown || upkeep.contains(&(id, Upkeep::Rejoin));
+    let is_settled = |id| member[id].database != Database::Unknown || upkeep.contains(&(id, StandbyWork::Rejoin));
     let is_in_order = conflict.is_none()
         && member[ACTIVE].database.answers()
         && member.others().all(|id| is_settled(id) && !member[id].database.takes_writes());
-    Duties { action: if action == Action::Stay && !is_in_order { Action::Wait } else { action }, upkeep, conflict }
+    RequiredWork {
+        action: if action == Action::Stay && !is_in_order { Action::Wait } else { action },
+        upkeep,
+        conflict,
+    }
 }
 
 /// True if the rest of the unit has moved, and this service's application does not come up there. While its run lasts,
 /// the unit cannot go on to another region that answers.
-fn keeps_unit_from_leaving(member: &Member, current: Move) -> bool {
+fn keeps_unit_from_leaving(member: &ServiceState, current: Move) -> bool {
     // The run first fences an old side that has returned, or the unit would write to two primaries.
     member[ACTIVE].database != Database::Writable
         && member.all().any(|id| id != current.to && member[id].database.answers())
-        && matches!(current.pace, Pace::Stuck | Pace::Overdue | Pace::TargetLost)
+        && matches!(current.progress, MoveProgress::Stuck | MoveProgress::Overdue | MoveProgress::TargetLost)
         && member[current.to].fitness == Fitness::ApplicationFails
 }
 
-/// Returns what a service needs that no run is moving.
-fn remedy(member: &Member, ruling: &Ruling) -> Action {
-    let (stay, choices) = (ruling.choice(ACTIVE), &ruling.choices);
+/// Returns what a service needs that no run is moving. The cheapest remedy comes first: a fence of our own is lifted, and
+/// a stray part set right, before any failover. Neither happens while another primary has clients, since both would then
+/// take writes.
+fn remedy(member: &ServiceState, decision: &ServiceDecision) -> Action {
+    let (stay, choices) = (decision.choice(ACTIVE), &decision.choices);
     let is_primary = |id: &RegionId| match member[*id].database {
-        Database::Fenced => member[*id].standing == Standing::Current,
+        Database::Fenced => member[*id].succession == Succession::Current,
         database => database.takes_writes(),
     };
     let has_rival = member.others().filter(is_primary).any(|id| member.has_clients(id));
@@ -162,7 +170,7 @@ fn remedy(member: &Member, ruling: &Ruling) -> Action {
         repair
     } else if is_better_than_nothing(member, stay, choices) {
         Action::RestoreTraffic
-    } else if let Some(region) = member.outage.and(ruling.target) {
+    } else if let Some(region) = member.outage.and(decision.target) {
         if has_refusal_lapsed(member) { Action::AskAgain } else { Action::FailOver(region) }
     } else if is_traffic_astray(member) && stay.obstacle.is_none() && stay.loss == Writes::None {
         Action::RestoreTraffic
@@ -172,11 +180,11 @@ fn remedy(member: &Member, ruling: &Ruling) -> Action {
 }
 
 /// Returns what sets the part right that explains the outage.
-fn repair(member: &Member) -> Option<Action> {
+fn repair(member: &ServiceState) -> Option<Action> {
     let outage = member.outage.filter(|outage| outage.answer != Answer::Approved)?;
     match member.repair().filter(|repair| repair.is_automatic)?.part {
         StrayPart::DatabaseName => is_traffic_astray(member).then_some(Action::RestoreTraffic),
-        // Until then it may be a deploy.
+        // Until the outage is confirmed, the process may be stopped for a deploy, which a start would disturb.
         StrayPart::Process => {
             (outage.stage == OutageStage::Confirmed && member.has_clients(ACTIVE)).then_some(Action::StartProcesses)
         }
@@ -185,16 +193,16 @@ fn repair(member: &Member) -> Option<Action> {
 
 /// True while the decision is to end the outage without a failover. That is tried for as long as the RTO allows, unless
 /// a person has approved the failover.
-pub(crate) fn has_cheaper_remedy(member: &Member, ruling: &Ruling) -> bool {
+pub(crate) fn has_cheaper_remedy(member: &ServiceState, decision: &ServiceDecision) -> bool {
     member.outage.is_some_and(|outage| !outage.is_late && outage.answer != Answer::Approved)
-        && match duties(member, ruling).action {
+        && match required_work(member, decision).action {
             Action::Adopt(_) | Action::LiftFence => true,
             action => Some(action) == repair(member),
         }
 }
 
 /// True if the active region could serve, and names lead to regions that cannot.
-fn is_traffic_astray(member: &Member) -> bool {
+fn is_traffic_astray(member: &ServiceState) -> bool {
     let mut destinations = member.others().filter(|id| member[*id].traffic == Traffic::Here).peekable();
     matches!(member[ACTIVE].database, Database::Writable | Database::Absent)
         && matches!(member[ACTIVE].traffic, Traffic::Elsewhere | Traffic::Here)
@@ -204,7 +212,7 @@ fn is_traffic_astray(member: &Member) -> bool {
 
 /// True if only the active region's health check fails, no failover is possible, and the clients are sent to regions
 /// that are down.
-fn is_better_than_nothing(member: &Member, stay: Choice, choices: &[Choice]) -> bool {
+fn is_better_than_nothing(member: &ServiceState, stay: Choice, choices: &[Choice]) -> bool {
     let mut destinations = member.others().filter(|id| member[*id].traffic == Traffic::Here);
     // A return that has begun is not given up for a choice that loses writes.
     let is_returning = matches!(member.run, Some(Run::Reinstate { .. }));
@@ -216,7 +224,7 @@ fn is_better_than_nothing(member: &Member, stay: Choice, choices: &[Choice]) -> 
 }
 
 /// Returns the reason to end a run that would delay the remedy.
-fn run_in_the_way(member: &Member, remedy: Action) -> Option<Ending> {
+fn run_in_the_way(member: &ServiceState, remedy: Action) -> Option<Ending> {
     let run = member.run?;
     let can_wait = matches!(run, Run::AfterMove | Run::Rejoin { .. });
     let is_futile = match run {
@@ -240,7 +248,7 @@ fn run_in_the_way(member: &Member, remedy: Action) -> Option<Ending> {
 }
 
 /// True if a new standby is the way out of an outage: only the application has failed, and no region can take over yet.
-pub(crate) fn is_rejoin_way_out(member: &Member) -> bool {
+pub(crate) fn is_rejoin_way_out(member: &ServiceState) -> bool {
     let can_take_over = |id| member[id].fitness == Fitness::Ready && member[id].lacks <= Writes::WithinRpo;
     member[ACTIVE].database == Database::Writable
         && member.outage.is_some_and(|outage| outage.spares_databases && outage.answer != Answer::Approved)
@@ -248,7 +256,7 @@ pub(crate) fn is_rejoin_way_out(member: &Member) -> bool {
 }
 
 /// Returns what a move that goes on needs beside its run.
-fn support_move(member: &Member, current: Move) -> Action {
+fn support_move(member: &ServiceState, current: Move) -> Action {
     let have_clients_left = match member[ACTIVE].traffic {
         Traffic::Elsewhere => true,
         Traffic::Unknown => {
@@ -268,7 +276,7 @@ fn support_move(member: &Member, current: Move) -> Action {
 }
 
 /// True if the old side takes writes that the promoted target will never have, and may be stopped.
-fn may_fence_old_side(member: &Member, current: Move) -> bool {
+fn may_fence_old_side(member: &ServiceState, current: Move) -> bool {
     let (old, target) = (member[ACTIVE], member[current.to]);
     let has_two_primaries = old.database == Database::Writable && target.database == Database::Writable;
     // Half a fence may shut the probe out, and leave the clients' connections open.
@@ -276,7 +284,7 @@ fn may_fence_old_side(member: &Member, current: Move) -> bool {
     if !has_two_primaries && !is_half_fenced {
         return false;
     }
-    let will_finish = current.pace == Pace::Advancing && target.lacks <= Writes::WithinRpo;
+    let will_finish = current.progress == MoveProgress::Advancing && target.lacks <= Writes::WithinRpo;
     let has_failed = member.outage.is_some_and(|outage| outage.stage != OutageStage::Passing);
     let is_asked_for = matches!(current.kind, MoveKind::Planned | MoveKind::Ordered) && member.outage.is_none();
     match (current.stage, member.clients(current.to)) {
@@ -288,15 +296,21 @@ fn may_fence_old_side(member: &Member, current: Move) -> bool {
     }
 }
 
-fn upkeep(member: &Member, course: Course, id: RegionId, action: Action) -> Option<Upkeep> {
+/// Returns the work that makes another region a standby.
+///
+/// A region is left alone if the service is moving there, or if it has writes that may matter to somebody. A rejoin
+/// overwrites it, so that also needs a source that works, and evidence that no client uses the region.
+fn upkeep(member: &ServiceState, relocation: Relocation, id: RegionId, action: Action) -> Option<StandbyWork> {
     let (active, region) = (member[ACTIVE], member[id]);
-    let destination = member.current_move().map(|current| current.to).or(course.destination());
-    if destination == Some(id) || matches!(region.data, Data::Fuller | Data::Tested) || region.extra > Writes::WithinRpo
+    let destination = member.current_move().map(|current| current.to).or(relocation.destination());
+    if destination == Some(id)
+        || matches!(region.data, Data::AheadOfActive | Data::Tested)
+        || region.extra > Writes::WithinRpo
     {
         return None;
     }
     if may_fence(member, id) {
-        return Some(Upkeep::Fence);
+        return Some(StandbyWork::Fence);
     }
     let is_calm = match member.outage {
         None => !region.database.takes_writes(),
@@ -308,23 +322,26 @@ fn upkeep(member: &Member, course: Course, id: RegionId, action: Action) -> Opti
     // In an outage, clients that were left at our fence are served by neither side.
     let has_no_clients = matches!(member.clients(id), Clients::AtActive | Clients::Unobserved)
         || (matches!(action, Action::FailOver(_))
-            && (region.database, region.standing) == (Database::Fenced, Standing::Replaced));
+            && (region.database, region.succession) == (Database::Fenced, Succession::Replaced));
     let has_source = active.database.can_serve() && destination.is_none() && !matches!(action, Action::Adopt(_));
-    (region.awaits_rejoin && has_source && has_no_clients && is_calm).then_some(Upkeep::Rejoin)
+    (region.awaits_rejoin && has_source && has_no_clients && is_calm).then_some(StandbyWork::Rejoin)
 }
 
 /// True if both the traffic and the journal say that a region must not take writes.
+///
+/// Neither is enough alone (S19). People may have moved the service back without telling the daemon, and then the journal
+/// calls the serving side replaced. A record may be wrong for a minute, and then the traffic does.
 #[rustfmt::skip]
-fn may_fence(member: &Member, id: RegionId) -> bool {
+fn may_fence(member: &ServiceState, id: RegionId) -> bool {
     use Clients::{AtActive, Unobserved};
     use Database::{Down, Fenced, Unknown, Writable, WritableStandby};
-    use Standing::{Outdated, Replaced};
+    use Succession::{Outdated, Replaced};
 
     let region = member[id];
     let follows = region.replication == Replication::FromActive;
     let are_returning = matches!(member.run, Some(Run::Reinstate { has_routed: true, .. }));
     // The active database        this database    its standing  the clients
-    match (member[ACTIVE].database, region.database, region.standing, member.clients(id)) {
+    match (member[ACTIVE].database, region.database, region.succession, member.clients(id)) {
         (Writable,                Writable,        Replaced,     AtActive | Unobserved) => true,
         (Writable,                Writable,        Replaced,     _) => are_returning,
         (Down | Unknown | Fenced, Writable,        Replaced,     AtActive) => true,
@@ -335,7 +352,7 @@ fn may_fence(member: &Member, id: RegionId) -> bool {
 }
 
 /// Returns what an operator must resolve about a region that gets no upkeep.
-fn conflict(member: &Member, id: RegionId, action: Action) -> Option<Conflict> {
+fn conflict(member: &ServiceState, id: RegionId, action: Action) -> Option<Conflict> {
     let (active, region) = (member[ACTIVE], member[id]);
     match action {
         Action::Adopt(_) | Action::TakePart(_) | Action::EndRun(Ending::UnitMoves) => return None,
@@ -354,11 +371,11 @@ fn conflict(member: &Member, id: RegionId, action: Action) -> Option<Conflict> {
                 }
                 obstacle => obstacle == Some(Obstacle::Router),
             };
-        let needs_operator = action == Action::Wait && current.pace != Pace::Advancing;
+        let needs_operator = action == Action::Wait && current.progress != MoveProgress::Advancing;
         let is_cut_off =
             active.database == Database::Fenced || (current.has_stopped_workloads && active.database.can_serve());
-        let has_only_costly_way_back = (current.to, current.pace, region.database)
-            == (id, Pace::TargetLost, Database::Down)
+        let has_only_costly_way_back = (current.to, current.progress, region.database)
+            == (id, MoveProgress::TargetLost, Database::Down)
             && stay.is_offered()
             && stay.loss > Writes::WithinRpo;
         return (needs_operator && ((is_stuck && is_cut_off) || has_only_costly_way_back))
@@ -366,9 +383,10 @@ fn conflict(member: &Member, id: RegionId, action: Action) -> Option<Conflict> {
     }
     let is_refused = member.outage.is_some_and(|outage| outage.answer == Answer::Refused);
     match (active.database, region.database) {
-        _ if region.data == Data::Fuller => Some(Conflict::ActiveLostData),
+        _ if region.data == Data::AheadOfActive => Some(Conflict::ActiveLostData),
         _ if action == Action::RestoreTraffic && region.traffic == Traffic::Here => Some(Conflict::TrafficAtStandby),
-        // Who refused the failover did so while the active region had its clients.
+        // An operator refused this failover while the active region still had the traffic. The record has moved since,
+        // so the refusal no longer describes the situation. Without a new page, the clients would stay at a standby.
         _ if is_refused
             && (active.traffic, region.traffic) == (Traffic::Elsewhere, Traffic::Here)
             && is_traffic_astray(member) =>
@@ -382,12 +400,12 @@ fn conflict(member: &Member, id: RegionId, action: Action) -> Option<Conflict> {
         {
             Some(Conflict::ActiveIsFenced)
         }
-        // The incident has paged.
+        // The outage has its own pages, with the same choices.
         _ if member.outage.is_some() => None,
         (Database::Standby | Database::WritableStandby, _) => Some(Conflict::ActiveIsStandby),
         (Database::Fenced, _) => Some(Conflict::ActiveIsFenced),
-        (Database::Unknown, Database::Writable) if region.standing == Standing::Current => None,
-        // The clients are with neither, which matters more.
+        (Database::Unknown, Database::Writable) if region.succession == Succession::Current => None,
+        // A record leads to a third region that cannot serve. That is reported for that region, and matters more.
         (_, Database::Writable) if active.traffic == Traffic::Elsewhere && is_traffic_astray(member) => None,
         (_, Database::Writable) => Some(Conflict::TwoWritable),
         (_, Database::WritableStandby) => Some(Conflict::WritableStandby),
@@ -402,7 +420,7 @@ fn conflict(member: &Member, id: RegionId, action: Action) -> Option<Conflict> {
 }
 
 /// Returns the part that explains the outage, if only an operator may set it right.
-fn unrepaired(member: &Member) -> Option<(Conflict, RegionId)> {
+fn unrepaired(member: &ServiceState) -> Option<(Conflict, RegionId)> {
     match member.repair().filter(|repair| !repair.is_automatic)?.part {
         StrayPart::Process => member.has_clients(ACTIVE).then_some((Conflict::ProcessStopped, ACTIVE)),
         StrayPart::DatabaseName => {
@@ -413,7 +431,7 @@ fn unrepaired(member: &Member) -> Option<(Conflict, RegionId)> {
 
 /// True for a conflict that pages even in a maintenance window: clients write to two primaries, or only this daemon
 /// keeps them from writing.
-pub(crate) fn breaks_silence(member: &Member, (conflict, region): (Conflict, RegionId)) -> bool {
+pub(crate) fn breaks_silence(member: &ServiceState, (conflict, region): (Conflict, RegionId)) -> bool {
     match conflict {
         Conflict::TwoWritable if member[ACTIVE].database.takes_writes() => {
             member[region].is_in_use && !member.is_proven_test(region)
@@ -428,7 +446,7 @@ pub(crate) fn breaks_silence(member: &Member, (conflict, region): (Conflict, Reg
 
 /// Returns the region on which the servers agree, for a journal that is older than they are: every database answers,
 /// exactly one region takes writes, and the traffic does not disagree.
-fn agreed_region(member: &Member) -> Option<RegionId> {
+fn agreed_region(member: &ServiceState) -> Option<RegionId> {
     let is_idle = |id: &RegionId| {
         let region = member[*id];
         region.database.answers() && !region.database.takes_writes() && region.traffic != Traffic::Here
@@ -439,6 +457,6 @@ fn agreed_region(member: &Member) -> Option<RegionId> {
         Database::Absent => member[id].traffic == Traffic::Here,
         database => database == Database::Writable && member[id].traffic != Traffic::Elsewhere,
     };
-    let has_lost_data = id == ACTIVE && member.others().any(|other| member[other].data == Data::Fuller);
+    let has_lost_data = id == ACTIVE && member.others().any(|other| member[other].data == Data::AheadOfActive);
     (serves && !has_lost_data).then_some(id)
 }
