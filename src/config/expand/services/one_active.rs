@@ -67,7 +67,7 @@ impl<'a> Direction<'a> {
     fn scenario(&self) -> Value {
         let service = self.service;
         let mut requires = service.own_requirements(self.to);
-        requires.extend(service.database_probes(self.to).map(|probe| json!(format!("{probe} is up"))));
+        requires.extend(service.parts_of(Tier::Database).map(|part| part.is_promotable(self.to)));
         // A region that is down by design must at least be observable, or the run could never verify it.
         let state = if self.standby_healthy() == StandbyHealthy::Always { "up" } else { "not unknown" };
         if (state == "up" || !service.has(Tier::Database))
@@ -94,14 +94,7 @@ impl<'a> Direction<'a> {
 
     /// Returns the condition under which `to` can be reprotected, if its database probes alone do not show that.
     fn has_returned(&self) -> Option<Value> {
-        let per_database = self.service.parts_of(Tier::Database).map(|part| {
-            let serves = format!("{} is up", part.regions[self.to].probe_name);
-            match part.return_probe(self.to) {
-                Some((probe, _)) => json!({ "any": [serves, format!("{probe} is up")] }),
-                None => serves.into(),
-            }
-        });
-        let conditions: Vec<Value> = per_database.collect();
+        let conditions: Vec<Value> = self.service.parts_of(Tier::Database).map(|part| part.answers(self.to)).collect();
         conditions.iter().any(Value::is_object).then(|| json!({ "all": conditions }))
     }
 

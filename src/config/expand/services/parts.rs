@@ -221,6 +221,25 @@ impl DeclaredPart {
         Some((return_probe_name(&self.service, &self.label, &self.regions[region].region), probe))
     }
 
+    /// Returns the condition that the database answers in a region: to its own probe, or else to its return probe.
+    pub(super) fn answers(&self, region: usize) -> Value {
+        let serves = format!("{} is up", self.regions[region].probe_name);
+        match self.return_probe(region) {
+            Some((probe, _)) => json!({ "any": [serves, format!("{probe} is up")] }),
+            None => serves.into(),
+        }
+    }
+
+    /// Returns the condition under which the database can be promoted in a region. Aurora's API does that without a
+    /// login, and the readers of a secondary may accept none until they have a writer again.
+    /// <https://docs.aws.amazon.com/AmazonRDS/latest/AuroraUserGuide/aurora-global-database.html#aurora-global-database.limitations>
+    pub(super) fn is_promotable(&self, region: usize) -> Value {
+        match self.kind.name {
+            "aurora" => self.answers(region),
+            _ => format!("{} is up", self.regions[region].probe_name).into(),
+        }
+    }
+
     fn complete_probe(&self, probe: Value, region: usize) -> Option<Value> {
         let probe = without_nulls(probe);
         let released =
