@@ -164,6 +164,9 @@ fn validate_timing(report: &mut Report<'_>, at: &Path, timing: &ProbeTiming) {
     validate_at_least_one(report, &at.key("rise"), timing.rise);
 }
 
+/// The interval of a declared database that is probed through RDS's API.
+const RDS_INTERVAL: HumanDuration = HumanDuration::secs(10);
+
 /// Resolves a probe's timing from its own values, then `[defaults.probe]`, then the embedded defaults.
 fn resolve_settings(
     name: &str,
@@ -176,9 +179,12 @@ fn resolve_settings(
     let timeout = explicit.timeout.or(defaults.timeout).unwrap_or(DEFAULT_TIMEOUT);
     // The default `fast_interval` is meant for the default interval, so it never slows a faster probe. It also never
     // speeds up a probe of a rate-limited cloud API.
+    let is_rds = kind.and_then(ProbeConfig::cloud_limit).is_some_and(|(api, _)| api == "rds");
     let fast_default = if kind.is_none_or(|kind| kind.cloud_limit().is_none()) { defaults.fast_interval } else { None };
     let fast_interval = explicit.fast_interval.or(fast_default.map(|fast| fast.min(interval))).unwrap_or(interval);
-    let default_max_age = HumanDuration(interval.get().saturating_mul(3).saturating_add(timeout.get()));
+    // A vote is as old as the start of its check, and RDS's API may take longer to answer than a few short intervals.
+    let pace = if is_rds { interval.max(RDS_INTERVAL) } else { interval };
+    let default_max_age = HumanDuration(pace.get().saturating_mul(3).saturating_add(timeout.get()));
     // The default `max_age` is also meant for the default interval. Raise it for a slower probe, which would otherwise
     // never have a fresh vote.
     let max_age = explicit.max_age.or(defaults.max_age.map(|age| age.max(default_max_age))).unwrap_or(default_max_age);
