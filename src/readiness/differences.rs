@@ -8,10 +8,13 @@ use super::accepted;
 use super::inputs::ReadinessConfig;
 use crate::sync::lock;
 use kernel::model::{
-    ActionSpec, AdjustmentKind, EffectKind, Finding, Plan, PlanName, Readiness, Step, StepCheck, StepReadiness,
+    ActionSpec, AdjustmentKind, EffectKind, Finding, Plan, PlanName, Readiness, ScenarioName, Step, StepCheck,
+    StepReadiness,
 };
 use kernel::report::readiness::is_dispensable;
-use providers::registry::{check_deploys, compare_workloads};
+use kernel::report::view::StatusView;
+use kernel::wording::names::Procedure;
+use providers::registry::{WorkloadRole, check_workload, compare_workloads};
 use providers::sdk::clients::Clients;
 use providers::sdk::readiness::{AFFECTS, COMPARED, IN_ROLLOUT};
 
@@ -29,10 +32,12 @@ fn growth(step: &Step) -> Option<&ActionSpec> {
 pub(super) async fn compare_releases(
     config: &ReadinessConfig,
     plan: &Plan,
+    status: Option<&StatusView>,
     clients: &Clients,
     steps: &mut [StepReadiness],
 ) {
     let Some(opposite) = config.opposites.get(&plan.name).and_then(|name| config.plan(name)) else { return };
+    let service = ServiceNow::of(config, plan, status);
     for result in steps {
         let StepCheck::Found(findings) = &mut result.looked else { continue };
         let Some((active, standby)) = opposite.step(&result.step).zip(plan.step(&result.step)) else { continue };
@@ -41,14 +46,43 @@ pub(super) async fn compare_releases(
             let Some((active, standby)) = growth(active).zip(growth(standby)) else { return Vec::new() };
             compare_workloads(&standby.target, (active, standby), clients, deadline).await
         };
-        let (releases, sizes) = tokio::join!(releases, compare_sizes(active, standby, clients, deadline));
+        let (releases, sizes) = tokio::join!(releases, compare_sizes((active, standby), service, clients, deadline));
         let compared = releases.into_iter().chain(sizes.unwrap_or_default());
         findings.extend(compared.map(|finding| accepted::apply(finding, &config.table.accepts)));
     }
 }
 
+/// What the service of a failover plan is doing.
+#[derive(Clone, Copy)]
+struct ServiceNow {
+    has_moved: bool,
+    /// A daemon has said that no move is under way, which would explain any size.
+    is_at_rest: bool,
+}
+
+impl ServiceNow {
+    fn of(config: &ReadinessConfig, plan: &Plan, status: Option<&StatusView>) -> Self {
+        let scenario = config.scenarios_naming(&plan.name).find(|own| own.plan.as_ref() == Some(&plan.name));
+        let is_at_rest = scenario.zip(status).is_some_and(|(scenario, status)| {
+            let is_own =
+                |name: &ScenarioName| Procedure::of_scenario(name.as_str(), scenario.service.as_str()).is_some();
+            !status.active_runs().iter().any(|run| is_own(&run.scenario))
+        });
+        let has_moved = scenario.and_then(|scenario| scenario.regions.as_ref()).is_some_and(|pair| !pair.is_initial);
+        Self { has_moved, is_at_rest }
+    }
+}
+
 /// Returns `None` unless the steps give a workload the size that it has in an active region.
-async fn compare_sizes(active: &Step, standby: &Step, clients: &Clients, deadline: Instant) -> Option<Vec<Finding>> {
+async fn compare_sizes(
+    (active, standby): (&Step, &Step),
+    service: ServiceNow,
+    clients: &Clients,
+    deadline: Instant,
+) -> Option<Vec<Finding>> {
+    if !service.is_at_rest {
+        return None;
+    }
     let (own, other) = (active.terms.adjustment()?, standby.terms.adjustment()?);
     let is_active_only = match own.change {
         AdjustmentKind::Start => true,
@@ -56,7 +90,10 @@ async fn compare_sizes(active: &Step, standby: &Step, clients: &Clients, deadlin
         _ => return None,
     };
     let sides = [(active.work.action()?, own.region.as_str()), (standby.work.action()?, other.region.as_str())];
-    Some(check_deploys(sides, is_active_only, clients, deadline).await)
+    // Traffic does not wait for a worker. Whatever it waits for is started in any case.
+    let worker = (is_active_only && standby.terms.post_recovery).then_some(&standby.name);
+    let role = WorkloadRole { is_active_only, has_moved: service.has_moved };
+    Some(check_workload(sides, role, worker, clients, deadline).await)
 }
 
 /// For each plan whose sides have been compared, the time from which each harmful difference counts.

@@ -116,7 +116,7 @@ impl Evaluator {
             kernel::report::readiness::discount_outage_findings(plan, &mut steps);
             drop_unanswered_questions(&mut steps);
         } else if purpose == PlanRole::Failover {
-            compare_releases(config, plan, &self.clients, &mut steps).await;
+            compare_releases(config, plan, status, &self.clients, &mut steps).await;
         }
         self.rolling_changes.hold_back(&plan.name, &mut steps, started);
         let was_checked = steps.iter().any(|step| !step.looked.findings().is_empty());

@@ -20,6 +20,8 @@ pub mod route53;
 pub mod s3;
 pub mod secretsmanager;
 mod serving;
+#[cfg(any(feature = "autoscaling", feature = "ecs"))]
+mod sizes;
 pub mod sns;
 
 pub(crate) use client::call::{PHASE_TIMEOUT, ReadOutput, deliver_without_permit, read, read_shared, warm, write};

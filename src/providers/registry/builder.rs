@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::expansion::possible_step_actions;
 use super::step_action::StepAction;
+use super::stopped_workers::respecting_stops;
 use crate::registry::touches;
 use crate::sdk::action::router::ASSUMED_TTL;
 use crate::sdk::action::router_check::RouterCheck;
@@ -72,7 +73,8 @@ pub fn build(spec: &ActionSpec, clients: &Arc<Clients>) -> Result<Box<dyn AnyAct
     };
     let invalid = |reason| BuildError::Invalid { kind: spec.kind.clone(), reason };
     if checked.is_none() {
-        return config.build(clients).map_err(invalid);
+        let action = config.build(Arc::clone(&clients)).map_err(invalid)?;
+        return Ok(respecting_stops(action, spec, &clients));
     }
     let rewrite = config.parameters().router().map(|router| router.build_rewrite(&clients)).transpose();
     let rewrite = rewrite.map_err(|error| invalid(error.to_string()))?.flatten();

@@ -19,6 +19,7 @@ pub mod probes;
 mod receiver;
 pub mod route_probe;
 mod step_action;
+mod stopped_workers;
 mod time_limit;
 mod workloads;
 
@@ -29,7 +30,7 @@ pub use self::{
     probe_config::{ProbeConfig, probe_kinds},
     receiver::{Receiver, receiver_kinds},
     step_action::StepAction,
-    workloads::{check_deploys, compare_workloads},
+    workloads::{check_workload, compare_workloads},
 };
 #[doc(hidden)]
 pub use builder::record_ttl;
@@ -37,3 +38,6 @@ pub use builder::{BuildError, action_facts, build, validate_spec};
 pub use dump_format::require_dump_formats;
 pub use expansion::{possible_actions, touches};
 pub use time_limit::{silence_limit, time_limit};
+
+#[doc(hidden)]
+pub use crate::sdk::readiness::workload::WorkloadRole;

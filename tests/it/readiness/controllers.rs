@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use anyhow::{Result, ensure};
 use kernel::model::Aspect;
-use providers::registry::check_deploys;
+use providers::registry::{WorkloadRole, check_workload};
 use serde_json::{Value, json};
 
 use super::{check_finding, evaluate_readiness, get_finding};
@@ -146,7 +146,8 @@ async fn deploy_that_undoes_a_move_is_reported_with_its_remedy() -> Result<()> {
     let (active, standby, clients) = (scale("new", 3), scale("old", 3), clients());
     let reasons = async || {
         let sides = [(&active.spec, "west"), (&standby.spec, "east")];
-        let findings = check_deploys(sides, true, &clients, Instant::now() + WAIT_TIMEOUT).await;
+        let role = WorkloadRole { is_active_only: true, has_moved: true };
+        let findings = check_workload(sides, role, None, &clients, Instant::now() + WAIT_TIMEOUT).await;
         findings.iter().map(|finding| finding.verdict.reason().to_owned()).collect::<Vec<_>>().join("\n")
     };
     assert_eq!(reasons().await, "");

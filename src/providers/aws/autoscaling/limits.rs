@@ -11,13 +11,15 @@ use super::listing::has_policy;
 use super::set_desired::SetDesired;
 use crate::aws;
 use crate::aws::PHASE_TIMEOUT;
+use crate::aws::sizes::{self, Sizer};
 use crate::sdk::action::autoscaler::release::{ReleaseMinimum, ScaleToMinimum};
 use crate::sdk::action::autoscaler::{Autoscaler, AutoscalerState, Bounds, LIMITS_TAG, WithAutoscalerLimits};
 use crate::sdk::action::capacity_mirror::Scaling;
-use crate::sdk::action::count::Like;
+use crate::sdk::action::count::{Count, Like};
 use crate::sdk::clients::reader::CALL_TIMEOUT;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::failure::WriteFailure;
+use crate::sdk::readiness::workload::{Sides, WorkloadCheck, WorkloadRole};
 use crate::sdk::traits::{ActionContext, AnyAction, Denied};
 
 impl Scaling for AutoscalingSetDesired {
@@ -65,6 +67,47 @@ impl Scaling for AutoscalingSetDesired {
         let source = SetDesired { params, desired: 0, clients: Arc::clone(clients) };
         Box::pin(async move { Ok(source.fetch_group(deadline).await?.desired_capacity().unwrap_or_default()) })
     }
+}
+
+impl sizes::Workload for AutoscalingSetDesired {
+    fn name(&self) -> &str {
+        &self.group
+    }
+
+    fn count(&self) -> Option<&Count> {
+        Some(&self.desired)
+    }
+
+    async fn fetch_sizer(&self, clients: &Arc<Clients>, deadline: Instant) -> Result<Sizer, Failure> {
+        let group = SetDesired { params: self.clone(), desired: 0, clients: Arc::clone(clients) };
+        if group.was_scheduled(deadline).await? {
+            // The next scheduled action may raise the maximum too.
+            return Ok(Sizer::Autoscaler { max: i32::MAX });
+        }
+        if !has_policy(clients, &self.region, &self.group, deadline).await? {
+            return Ok(Sizer::Person);
+        }
+        Ok(Sizer::Autoscaler { max: group.fetch_group(deadline).await?.max_size().unwrap_or(i32::MAX) })
+    }
+
+    fn command(&self, size: i32, _sizer: Sizer) -> String {
+        let Self { region, group, .. } = self;
+        let limits = if size == 0 { "--min-size 0 --max-size 0".to_owned() } else { format!("--max-size {size}") };
+        format!(
+            "aws autoscaling update-auto-scaling-group --region {region} --auto-scaling-group-name {group} \
+             --desired-capacity {size} {limits}"
+        )
+    }
+}
+
+/// See [`sizes::check`].
+pub(crate) async fn check_sizes(
+    sides: Sides<&AutoscalingSetDesired>,
+    role: WorkloadRole,
+    clients: &Arc<Clients>,
+    deadline: Instant,
+) -> WorkloadCheck {
+    sizes::check(sides, role, clients, deadline).await
 }
 
 struct Group(SetDesired);

@@ -1,7 +1,7 @@
 //! Amazon EC2 Auto Scaling.
 
 #[cfg(feature = "autoscaling")]
-mod limits;
+pub(crate) mod limits;
 #[cfg(feature = "autoscaling")]
 mod listing;
 mod part;

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use aws_sdk_autoscaling::types::{AutoScalingGroup, Instance, LifecycleState, ScalingActivityStatusCode, Tag};
+use aws_sdk_autoscaling::types::{
+    Activity, AutoScalingGroup, Instance, LifecycleState, ScalingActivityStatusCode, Tag,
+};
 use serde_json::Value;
 
 use super::AutoscalingSetDesired;
@@ -120,8 +122,23 @@ impl SetDesired {
         Ok(instances.into_iter().map(weight).collect())
     }
 
-    /// Returns AWS's reason if the group is short of instances, none is starting, and its last launch has failed.
     /// <https://docs.aws.amazon.com/autoscaling/ec2/APIReference/API_DescribeScalingActivities.html>
+    async fn newest_activity(&self, deadline: Instant) -> Result<Option<Activity>, Failure> {
+        let client = self.clients.paced("autoscaling", &self.params.region, deadline).await?;
+        let request = client.api(aws_sdk_autoscaling::Client::new).describe_scaling_activities();
+        // Activities in progress come first, and then the newest.
+        let request = request.auto_scaling_group_name(&self.params.group).max_records(1);
+        let response = aws::read("autoscaling DescribeScalingActivities", deadline, request.send()).await?;
+        Ok(response.activities().first().cloned())
+    }
+
+    /// True if a scheduled action has made the group's last change. Only the words of its cause show that.
+    pub(super) async fn was_scheduled(&self, deadline: Instant) -> Result<bool, Failure> {
+        let activity = self.newest_activity(deadline).await?;
+        Ok(activity.and_then(|activity| activity.cause).is_some_and(|cause| cause.contains("a scheduled action")))
+    }
+
+    /// Returns AWS's reason if the group is short of instances, none is starting, and its last launch has failed.
     async fn launch_failure(&self, asg: &AutoScalingGroup, deadline: Instant) -> Option<String> {
         let is_starting =
             |instance: &Instance| instance.lifecycle_state().is_some_and(|state| state.as_str().starts_with("Pending"));
@@ -130,12 +147,7 @@ impl SetDesired {
         if total(&in_service) >= self.desired || asg.instances().iter().any(is_starting) {
             return None;
         }
-        let client = self.clients.paced("autoscaling", &self.params.region, deadline).await.ok()?;
-        let request = client.api(aws_sdk_autoscaling::Client::new).describe_scaling_activities();
-        // Activities in progress come first, and then the newest.
-        let request = request.auto_scaling_group_name(&self.params.group).max_records(1);
-        let response = aws::read("autoscaling DescribeScalingActivities", deadline, request.send()).await.ok()?;
-        let activity = response.activities().first()?;
+        let activity = self.newest_activity(deadline).await.ok()??;
         let age = jiff::Timestamp::now().as_second() - activity.start_time()?.secs();
         if activity.status_code() != Some(&ScalingActivityStatusCode::Failed) || age > MAX_FAILURE_AGE_SECS {
             return None;

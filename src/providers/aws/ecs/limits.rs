@@ -15,13 +15,15 @@ use crate::aws;
 use crate::aws::PHASE_TIMEOUT;
 use crate::aws::client::read_request::ReadRequest;
 use crate::aws::client::signed::{Request, SignedRequest};
+use crate::aws::sizes::{self, Sizer};
 use crate::sdk::action::autoscaler::release::{ReleaseMinimum, ScaleToMinimum};
 use crate::sdk::action::autoscaler::{Autoscaler, AutoscalerState, Bounds, LIMITS_TAG, WithAutoscalerLimits};
 use crate::sdk::action::capacity_mirror::Scaling;
-use crate::sdk::action::count::Like;
+use crate::sdk::action::count::{Count, Like};
 use crate::sdk::clients::reader::CALL_TIMEOUT;
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::failure::WriteFailure;
+use crate::sdk::readiness::workload::{Sides, WorkloadCheck, WorkloadRole};
 use crate::sdk::traits::{ActionContext, AnyAction, Denied};
 
 impl Scaling for EcsUpdateService {
@@ -66,6 +68,46 @@ impl Scaling for EcsUpdateService {
         let source = UpdateService { params: self.source_service(like), desired: None, clients: Arc::clone(clients) };
         Box::pin(async move { Ok(source.fetch_service(deadline).await?.desired_count()) })
     }
+}
+
+impl sizes::Workload for EcsUpdateService {
+    fn name(&self) -> &str {
+        self.names().1
+    }
+
+    fn count(&self) -> Option<&Count> {
+        self.desired_count.as_ref()
+    }
+
+    async fn fetch_sizer(&self, clients: &Arc<Clients>, deadline: Instant) -> Result<Sizer, Failure> {
+        let target =
+            ScalableTarget(UpdateService { params: self.clone(), desired: None, clients: Arc::clone(clients) });
+        Ok(target.find(deadline).await?.map_or(Sizer::Person, |state| Sizer::Autoscaler { max: state.bounds.max }))
+    }
+
+    fn command(&self, size: i32, sizer: Sizer) -> String {
+        let (region, (cluster, service)) = (&self.region, self.names());
+        match sizer {
+            Sizer::Person => format!(
+                "aws ecs update-service --region {region} --cluster {cluster} --service {service} --desired-count {size}"
+            ),
+            Sizer::Autoscaler { .. } => format!(
+                "aws application-autoscaling register-scalable-target --region {region} --service-namespace ecs \
+                 --scalable-dimension ecs:service:DesiredCount --resource-id service/{cluster}/{service} \
+                 --min-capacity {size} --max-capacity {size}"
+            ),
+        }
+    }
+}
+
+/// See [`sizes::check`].
+pub(crate) async fn check_sizes(
+    sides: Sides<&EcsUpdateService>,
+    role: WorkloadRole,
+    clients: &Arc<Clients>,
+    deadline: Instant,
+) -> WorkloadCheck {
+    sizes::check(sides, role, clients, deadline).await
 }
 
 struct ScalableTarget(UpdateService);

@@ -5,7 +5,7 @@ mod deployment;
 #[cfg(feature = "ecs")]
 pub(crate) mod description;
 #[cfg(feature = "ecs")]
-mod limits;
+pub(crate) mod limits;
 #[cfg(feature = "ecs")]
 mod listing;
 mod part;

@@ -6,7 +6,7 @@ use std::time::Instant;
 use kube::ResourceExt as _;
 use kube::api::DynamicObject;
 
-use super::owners::Tool;
+use super::owners::{Tool, is_scaled_by_keda};
 use super::reconciler::{fetch_reconciler, is_suspended};
 use crate::kubernetes::KubernetesAction;
 use crate::kubernetes::api::cluster::Cluster;
@@ -14,6 +14,7 @@ use crate::kubernetes::api::markers::{SIZE, annotation};
 use crate::kubernetes::api::object::{ObjectRef, value_at};
 use crate::sdk::clients::Clients;
 use crate::sdk::config::KubernetesCluster;
+use crate::sdk::readiness::workload::{Activity, Sides, WorkloadCheck};
 use crate::sdk::readiness::{COMPARED, acceptable_finding};
 use model::{Aspect, Finding};
 
@@ -61,6 +62,19 @@ impl Workload {
         Some(Overwritten { size, by: Tool::owning(&self.object, self.field())? })
     }
 
+    fn activity(&self) -> Activity {
+        let set_by_failoverd = annotation(&self.object.metadata, SIZE);
+        if self.size > 0 {
+            Activity::Running
+        } else if self.overwritten().is_some() || is_scaled_by_keda(&self.object) {
+            Activity::Idle
+        } else if set_by_failoverd.is_some_and(|size| size == "0") {
+            Activity::Stopped
+        } else {
+            Activity::StoppedByOthers
+        }
+    }
+
     fn finding(&self, region: &str, problem: &str, Overwritten { size, by }: &Overwritten) -> Finding {
         let Self { kind, object, .. } = self;
         let (object_ref, field) = (ObjectRef::from_object(object), self.field());
@@ -87,12 +101,13 @@ pub(crate) struct Side<'a> {
 
 /// Reports a workload to which a deploy has given the size of the other role. It is not set right: the tool owns it.
 pub(crate) async fn check_last_deploy(
-    (active, standby): (Side<'_>, Side<'_>),
+    Sides { active, standby }: Sides<Side<'_>>,
     is_active_only: bool,
     clients: &Arc<Clients>,
     deadline: Instant,
-) -> Vec<Finding> {
+) -> WorkloadCheck {
     let own = Workload::fetch(active.action, clients, deadline).await;
+    let activity = own.as_ref().map(Workload::activity);
     let reduced = own.and_then(|own| Some((own.overwritten().filter(|before| own.size < before.size)?, own)));
     let other = if is_active_only || reduced.is_some() {
         Workload::fetch(standby.action, clients, deadline).await
@@ -114,5 +129,5 @@ pub(crate) async fn check_last_deploy(
     {
         findings.push(other.finding(standby.region, "started it in a standby", &before));
     }
-    findings
+    WorkloadCheck { findings, activity }
 }

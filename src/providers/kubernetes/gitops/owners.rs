@@ -46,6 +46,11 @@ impl Tool {
     }
 }
 
+/// True if KEDA has set the replicas. Unlike a HorizontalPodAutoscaler, it scales an idle workload to zero.
+pub(super) fn is_scaled_by_keda(object: &DynamicObject) -> bool {
+    object.managed_fields().iter().any(|entry| entry.manager.as_deref().is_some_and(|name| name.starts_with("keda")))
+}
+
 /// Says that the next deploy would set a field back, of an object that no controller reconciles.
 pub(super) fn check_next_deploy(object: &DynamicObject, fields: &[&str]) -> Option<Finding> {
     let (tool, field) = fields.iter().find_map(|field| Some((Tool::owning(object, field)?, field)))?;

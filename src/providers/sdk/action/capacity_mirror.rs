@@ -138,6 +138,24 @@ fn load_takeover(peaks_file: &std::path::Path) -> Option<Takeover> {
     serde_json::from_slice(&std::fs::read(takeover_file(peaks_file)).ok()?).ok()
 }
 
+fn name_of(scaling: &dyn Scaling, like: &Like, clients: &Clients) -> String {
+    let identity = clients.role().map(|role| format!(" as {}", role.name())).unwrap_or_default();
+    format!("capacity of {}{identity}", scaling.source(like))
+}
+
+fn peaks_file(scaling: &dyn Scaling, like: &Like, clients: &Clients) -> Option<PathBuf> {
+    let hash = hex::sha256_prefix(name_of(scaling, like, clients), 12);
+    Some(clients.home().capacity.as_ref()?.join(format!("{hash}.json")))
+}
+
+/// Returns the size that a resource had as the active one: that which it took over, or else its own peak.
+#[cfg(any(feature = "autoscaling", feature = "ecs"))]
+pub(crate) async fn size_when_active(scaling: &dyn Scaling, clients: &Clients, deadline: Instant) -> Option<i32> {
+    let file = peaks_file(scaling, &scaling.as_source()?, clients)?;
+    let load = move || load_takeover(&file).map(|own| own.base).or_else(|| load_peaks(&file).into_values().max());
+    run_blocking(deadline, load).await.ok()?
+}
+
 struct MirroredCapacity {
     like: Like,
     scaling: Box<dyn Scaling>,
@@ -148,17 +166,11 @@ struct MirroredCapacity {
 
 impl MirroredCapacity {
     fn name(&self) -> String {
-        self.name_of(&self.like)
-    }
-
-    fn name_of(&self, like: &Like) -> String {
-        let identity = self.clients.role().map(|role| format!(" as {}", role.name())).unwrap_or_default();
-        format!("capacity of {}{identity}", self.scaling.source(like))
+        name_of(&*self.scaling, &self.like, &self.clients)
     }
 
     fn peaks_file(&self, like: &Like) -> Option<PathBuf> {
-        let hash = hex::sha256_prefix(self.name_of(like), 12);
-        Some(self.clients.home().capacity.as_ref()?.join(format!("{hash}.json")))
+        peaks_file(&*self.scaling, like, &self.clients)
     }
 
     /// Fetches the source's current count. Zero is an error, since a fenced region says nothing about demand.

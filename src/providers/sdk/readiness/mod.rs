@@ -8,6 +8,7 @@
 pub mod database;
 pub(crate) mod description;
 pub mod reachability;
+pub(crate) mod workload;
 
 use std::time::Duration;
 
