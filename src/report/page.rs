@@ -1,5 +1,7 @@
 //! Renders the report as Markdown, or as a self-contained HTML page without scripts, other files or network access.
 
+use std::collections::BTreeMap;
+
 use minijinja::value::Serde;
 use minijinja::{AutoEscape, Environment, UndefinedBehavior, context};
 
@@ -7,6 +9,7 @@ use super::sentences::{sentence, without_credentials};
 use super::{chart, event_layout};
 use kernel::model::HumanDuration;
 use kernel::report::incident::Report;
+use kernel::report::part_names::title_of;
 use kernel::report::view::EventView;
 use kernel::wording::names::{plan_phrase, scenario_title};
 use providers::sdk::sanitize::escape;
@@ -28,7 +31,11 @@ pub struct TemplateError(minijinja::Error);
 /// Returns [`TemplateError`] if the built-in template is invalid, which the tests would catch.
 pub fn markdown(report: &Report) -> Result<String, TemplateError> {
     let rendered_chart = chart::render_text(&report.chart);
-    render("report.md", MARKDOWN, context! { report => Serde(report), chart => rendered_chart })
+    render(
+        "report.md",
+        MARKDOWN,
+        context! { report => Serde(report), titles => Serde(step_titles(report)), chart => rendered_chart },
+    )
 }
 
 /// Renders the report as an HTML page.
@@ -37,7 +44,11 @@ pub fn markdown(report: &Report) -> Result<String, TemplateError> {
 /// Same as [`markdown`].
 pub fn html(report: &Report) -> Result<String, TemplateError> {
     let rendered_chart = chart::layout(&report.chart);
-    render("report.html", HTML, context! { report => Serde(report), chart => Serde(rendered_chart), style => STYLE })
+    render(
+        "report.html",
+        HTML,
+        context! { report => Serde(report), titles => Serde(step_titles(report)), chart => Serde(rendered_chart), style => STYLE },
+    )
 }
 
 /// Renders the report on a regional event as an HTML page, with a section for each of `reports`.
@@ -50,6 +61,15 @@ pub(crate) fn event_html(view: &EventView, reports: &[Report]) -> Result<String,
     let (lanes, figures) = (Serde(event_layout::lanes(view, now)), Serde(event_layout::figures(view)));
     let values = context! { event => Serde(view), reports => Serde(reports), region, lanes, figures, style => STYLE };
     render("event.html", EVENT_HTML, values)
+}
+
+/// Returns the title for the ID of each step.
+fn step_titles(report: &Report) -> BTreeMap<&str, String> {
+    let steps = report
+        .runs
+        .iter()
+        .flat_map(|run| run.steps.iter().map(move |step| (&run.plan, step.name.as_str(), &step.target)));
+    steps.map(|(plan, id, target)| (id, title_of(&report.scenario, plan, id, target))).collect()
 }
 
 fn render(name: &str, template: &str, extra: minijinja::Value) -> Result<String, TemplateError> {
@@ -71,7 +91,9 @@ fn render(name: &str, template: &str, extra: minijinja::Value) -> Result<String,
         "done before" => "already done".to_owned(),
         _ => state,
     });
-    environment.add_filter("sentence", |line: String| sentence(&line).1);
+    environment.add_filter("sentence", |line: String, titles: minijinja::Value| {
+        sentence(&line, |id| Some(titles.get_attr(id).ok()?.as_str()?.to_owned())).1
+    });
     environment.add_filter("of_service", |scenario: String, service: Option<String>| {
         scenario_title(&scenario.as_str().into(), service.as_deref().map(Into::into).as_ref())
     });

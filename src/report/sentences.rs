@@ -107,10 +107,17 @@ pub(crate) fn without_credentials(text: &str) -> String {
     plain
 }
 
-/// Returns the sentence for a line. A line without a rule is only capitalized.
-pub(crate) fn sentence(line: &str) -> (Kind, String) {
-    let by_rule =
-        RULES.iter().find_map(|(pattern, kind, template)| Some((*kind, fill(template, &captures(pattern, line)?))));
+/// Returns the sentence for a line. A line without a rule is only capitalized. `title` gives the title of a step's ID.
+pub(crate) fn sentence(line: &str, title: impl Fn(&str) -> Option<String>) -> (Kind, String) {
+    let by_rule = RULES.iter().find_map(|(pattern, kind, template)| {
+        let mut captured = captures(pattern, line)?;
+        let step = captured.first().filter(|_| pattern.starts_with("step "));
+        let title = step.and_then(|id| title(id).filter(|title| title != id)).map(|title| format!("\"{title}\""));
+        if let Some(title) = &title {
+            captured[0] = title;
+        }
+        Some((*kind, fill(template, &captured)))
+    });
     let (kind, text) = by_rule.unwrap_or_else(|| {
         let mut letters = line.chars();
         (Note, letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect())
@@ -121,6 +128,15 @@ pub(crate) fn sentence(line: &str) -> (Kind, String) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn sentence(line: &str) -> (Kind, String) {
+        super::sentence(line, |id| (id == "stop-ecs").then(|| "stop worker in east".to_owned()))
+    }
+
+    #[test]
+    fn step_is_called_by_its_title() {
+        assert_eq!(sentence("step stop-ecs: done: 0 tasks").1, "Step \"stop worker in east\" is done.");
+    }
 
     #[test]
     fn every_line_of_the_sample_journal_has_a_rule() {

@@ -312,12 +312,12 @@ fn probe_line(cx: &Inputs<'_>, probe: &ProbeView, shows_lag: bool) -> Line {
         Some((service, part)) => format!("{}: {part}", service.name),
         None => probe.name.to_string(),
     };
-    let is_former_primary = owner.is_some_and(|(service, _)| service.region != probe.region.as_ref())
+    let is_second_primary = owner.is_some_and(|(service, _)| service.region != probe.region.as_ref())
         && probe.health == Health::Up
         && probe.facts.as_ref().is_some_and(|facts| facts.role == Some(Role::Primary));
-    if is_former_primary {
-        let state = if probe.is_read_only_primary() { "fenced" } else { "not a standby yet" };
-        return Line::new(Tone::Warn, format!("{name}, the former primary, is {state}"));
+    if is_second_primary {
+        let state = if probe.is_read_only_primary() { "is fenced" } else { "takes writes" };
+        return Line::new(Tone::Warn, format!("{name} {state}, and is no standby"));
     }
     let (tone, health) = match probe.health {
         Health::Up if probe.degraded => (Tone::Warn, "degraded"),

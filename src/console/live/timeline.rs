@@ -11,6 +11,7 @@ use crate::console::snapshot::{MAX_RECORDS, SHOW_FINISHED_FOR};
 use crate::report::sentences::{Kind, sentence};
 use kernel::model::time_format::format_clock_seconds;
 use kernel::model::{RunResult, WallTime};
+use kernel::report::part_names::step_title;
 
 /// Maximum number of entries on the overview, and on the page of an event or a service.
 const MAX_ENTRIES: [usize; 2] = [8, 30];
@@ -37,12 +38,18 @@ struct Group<'a> {
 /// Returns the newest entries, newest first.
 pub(super) fn entries(cx: &Inputs<'_>) -> Vec<Entry> {
     let incidents = cx.incidents();
+    let runs = cx.snapshot.records.runs.iter().chain(cx.status.active_runs());
+    let runs: HashMap<_, _> = runs.map(|run| (&run.id, run)).collect();
     let mut groups: HashMap<_, Group<'_>> = HashMap::new();
     for incident in &incidents {
         let (service, event) = (incident_subject(incident), incident.event_name());
+        let run = incident.run.as_ref().and_then(|id| runs.get(id));
+        let title = |id: &str| {
+            run.and_then(|run| Some(step_title(run, run.steps.iter().find(|step| step.name.as_str() == id)?)))
+        };
         let mut repetitions: HashMap<u64, usize> = HashMap::new();
         for (position, line) in incident.timeline.iter().enumerate() {
-            let (kind, text) = sentence(&line.text);
+            let (kind, text) = sentence(&line.text, title);
             // An answer also acknowledges.
             let is_implied = line.text.starts_with("acknowledged by ")
                 && incident.timeline.get(position + 1).is_some_and(|next| next.at == line.at);

@@ -2,6 +2,7 @@
 //!
 //! Their IDs are a verb and the label of a part. Commands take the IDs, and a name that a user wrote stays as it is.
 
+use crate::model::{PlanName, ScenarioName};
 use crate::report::view::{ProbeView, RunView, StepStateView, StepView};
 use crate::wording::names::{Generated, Procedure};
 
@@ -74,9 +75,13 @@ fn part_title(label: &str) -> Option<String> {
 
 /// Returns what a step does, and where.
 pub fn step_title(run: &RunView, step: &StepView) -> String {
-    let generated = Generated::of_run(&run.scenario, &run.plan);
-    let title = generated.and_then(|generated| describe(generated.procedure, step.name.as_str(), &step.target));
-    title.unwrap_or_else(|| step.name.to_string())
+    title_of(&run.scenario, &run.plan, step.name.as_str(), &step.target)
+}
+
+/// Like [`step_title`], for a step that is known by its ID and its target.
+pub fn title_of(scenario: &ScenarioName, plan: &PlanName, step: &str, target: &str) -> String {
+    let generated = Generated::of_run(scenario, plan);
+    generated.and_then(|generated| describe(generated.procedure, step, target)).unwrap_or_else(|| step.to_owned())
 }
 
 fn describe(procedure: Procedure<'_>, step: &str, target: &str) -> Option<String> {
@@ -87,6 +92,9 @@ fn describe(procedure: Procedure<'_>, step: &str, target: &str) -> Option<String
     };
     if step == "healthy" {
         return Some(format!("check the health in {}", new?));
+    }
+    if let Some(region) = step.strip_prefix("close-").and_then(|rest| rest.strip_suffix("-health_switch")) {
+        return Some(format!("close the health switch of {region}"));
     }
     VERBS.iter().find_map(|(verb, before, after, side)| {
         let part = part_title(step.strip_prefix(verb)?.strip_prefix('-')?)?;

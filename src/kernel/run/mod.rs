@@ -19,6 +19,7 @@ pub(crate) mod schedule;
 pub(crate) mod start;
 pub(crate) mod state;
 pub(crate) mod steps;
+mod title;
 pub(crate) mod undo;
 
 #[doc(hidden)]

@@ -14,7 +14,8 @@ use crate::plan::critical_path;
 use crate::run::context::RunContext;
 use crate::run::state::activity::ActivityState;
 use crate::run::state::driver::Driver;
-use crate::wording::{Lateness, RunFact, SlowStep};
+use crate::run::title::step_title;
+use crate::wording::{Lateness, RunFact, SlowStep, StepTitle};
 
 /// The time for which a step of a reprotect may report nothing new, unless its estimate is longer.
 const MAX_SILENCE: Duration = Duration::from_mins(10);
@@ -67,7 +68,8 @@ pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driv
         }
         _ => return,
     };
-    let step = step.map(|index| slow_step(now, run, driver, index));
+    let titled = step.map(|index| (index, step_title(run, index)));
+    let step = titled.as_ref().map(|(index, title)| slow_step(now, run, driver, *index, title));
     let subject = RunFact::Late { lateness, step, advice: &alternatives(cx.inputs(), now, run) }.of(&id);
     driver.overdue.has_warned |= warn_at.is_some_and(|at| at <= now.mono);
     cx.notify_run(now, NoticeKind::RunOverdue, Importance::Page, &id, subject);
@@ -94,7 +96,8 @@ fn check_progress(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) {
     }
     let id = run.id.clone();
     let advice = &alternatives(cx.inputs(), now, run);
-    let subject = RunFact::ReprotectStalls { step: slow_step(now, run, driver, index), advice }.of(&id);
+    let subject =
+        RunFact::ReprotectStalls { step: slow_step(now, run, driver, index, &step_title(run, index)), advice }.of(&id);
     driver.overdue.has_warned = true;
     cx.notify_run(now, NoticeKind::RunOverdue, Importance::Page, &id, subject);
 }
@@ -123,16 +126,22 @@ fn remaining_estimate(run: &RunLedger) -> Duration {
     critical_path(&run.plan, |step| if open.contains(&step.name) { step.estimate.get() } else { Duration::ZERO }).total
 }
 
-fn slow_step<'a>(now: Now, run: &'a RunLedger, driver: &'a Driver, index: StepIndex) -> SlowStep<'a> {
+fn slow_step<'a>(
+    now: Now,
+    run: &'a RunLedger,
+    driver: &'a Driver,
+    index: StepIndex,
+    title: &'a StepTitle,
+) -> SlowStep<'a> {
     let (step, activity) = (&run.plan.steps[index], &driver.steps[index]);
     match (&run.steps[index].state, activity.started) {
-        (StepState::Parked { .. }, _) => SlowStep::Stopped(&step.name),
+        (StepState::Parked { .. }, _) => SlowStep::Stopped(title),
         (_, Some(started)) => SlowStep::Running {
-            name: &step.name,
+            name: title,
             taken: now.mono.since(started),
             expected: step.estimate.get(),
             last_error: activity.last_error.as_deref().map(without_output),
         },
-        (_, None) => SlowStep::NotStarted(&step.name),
+        (_, None) => SlowStep::NotStarted(title),
     }
 }

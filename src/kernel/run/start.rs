@@ -31,6 +31,7 @@ use crate::run::state::precheck::Precheck;
 use crate::run::steps::call::abandon_calls;
 use crate::run::steps::delegate::delegated_steps;
 use crate::run::steps::end::stop_of;
+use crate::run::title::step_title;
 use crate::wording::RunFact;
 use crate::wording::drills::DrillInterruption;
 use crate::wording::endings::AbortReason;
@@ -221,7 +222,7 @@ fn recover_run(cx: &mut RunContext<'_>, now: Now, run: &RunId) {
     let stopped = run.step_indexes().find_map(|index| {
         let StepState::Parked { reason } = &run.steps[index].state else { return None };
         let stop = stop_of(cx.inputs(), now, run, cx.runs.drivers.last()?, index, without_output(reason));
-        Some(RunFact::StoppedAfterRestart { step: &run.plan.steps[index].name, stop: &stop }.of(&id))
+        Some(RunFact::StoppedAfterRestart { step: &step_title(run, index), stop: &stop }.of(&id))
     });
     // A run that continues needs no operator, and a daemon in a restart loop must not page each time.
     let (kind, importance, subject) = match stopped {

@@ -36,7 +36,7 @@ pub(crate) use headline::{About, Headline};
 pub(crate) use outage::{Caution, OutageFact, Request, RequestOccasion};
 pub(crate) use region::{Addition, RegionFact};
 pub use region::{count_services, list_names};
-pub(crate) use run::{Due, Lateness, Prompt, RunFact, RunTime, SlowStep};
+pub(crate) use run::{Due, Lateness, Prompt, RunFact, RunTime, SlowStep, StepTitle};
 pub(crate) use service::{DrillFact, OldSide, ServiceFact};
 
 pub use crate::model::response::hold_wording as holds;

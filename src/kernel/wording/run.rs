@@ -10,6 +10,23 @@ use super::stops::{Resumption, Stop};
 use crate::model::time_format::{format_clock, format_deadline, format_span};
 use crate::model::{AbortCause, HumanDuration, Purpose, RegionName, RunId, ServiceName, StepName, WallTime};
 
+/// What people read for a step. The commands in the notice have its ID.
+#[derive(Clone, Debug)]
+pub(crate) enum StepTitle {
+    /// The name that a user gave it.
+    Id(StepName),
+    Words(String),
+}
+
+impl fmt::Display for StepTitle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Id(name) => write!(f, "{name}"),
+            Self::Words(title) => write!(f, "\"{title}\""),
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(crate) enum RunFact<'a> {
     /// `procedure` is what a declared service does, such as "the failover from east to west".
@@ -21,7 +38,7 @@ pub(crate) enum RunFact<'a> {
     PrecheckPassed,
     ContinuesAfterRestart,
     StoppedAfterRestart {
-        step: &'a StepName,
+        step: &'a StepTitle,
         stop: &'a Stop<'a>,
     },
     Asks {
@@ -31,11 +48,11 @@ pub(crate) enum RunFact<'a> {
         due: Option<Due>,
     },
     Stopped {
-        step: &'a StepName,
+        step: &'a StepTitle,
         stop: &'a Stop<'a>,
     },
     Continues {
-        step: &'a StepName,
+        step: &'a StepTitle,
         reason: Resumption,
     },
     Late {
@@ -114,9 +131,9 @@ pub(crate) enum Lateness {
 /// The step that a late run waits for.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum SlowStep<'a> {
-    NotStarted(&'a StepName),
-    Stopped(&'a StepName),
-    Running { name: &'a StepName, taken: Duration, expected: Duration, last_error: Option<&'a str> },
+    NotStarted(&'a StepTitle),
+    Stopped(&'a StepTitle),
+    Running { name: &'a StepTitle, taken: Duration, expected: Duration, last_error: Option<&'a str> },
 }
 
 impl SlowStep<'_> {

@@ -9,7 +9,8 @@ use crate::cli::render::operate::impact::format_subject;
 use crate::cli::render::style::sanitize;
 use crate::cli::render::time::{absolute, format_span};
 use kernel::model::{Decision, WallTime};
-use kernel::report::view::{RunView, ScenarioView, StatusView, StepStateView};
+use kernel::report::part_names::step_title;
+use kernel::report::view::{RunView, ScenarioView, StatusView, StepStateView, StepView};
 use kernel::wording::names::{plan_phrase, run_titles};
 
 /// The progress of a shorter step is not worth a line.
@@ -69,8 +70,17 @@ pub(crate) fn render_progress(old: Option<&StatusView>, run: &RunView, at: WallT
     });
     with_timestamp(
         at,
-        news.map(|(_, step)| format!("step {} {}: {}", step.name, state_label(step.state), step.detail)).collect(),
+        news.map(|(_, step)| format!("step {} {}: {}", label(run, step), state_label(step.state), step.detail))
+            .collect(),
     )
+}
+
+/// Returns the step's title in quotes, or the name that a user gave it.
+fn label(run: &RunView, step: &StepView) -> String {
+    match step_title(run, step) {
+        title if title == step.name.as_str() => title,
+        title => format!("\"{title}\""),
+    }
 }
 
 fn with_timestamp(at: WallTime, lines: Vec<String>) -> Vec<String> {
@@ -161,7 +171,7 @@ fn diff_run(before: Option<&RunView>, now: &RunView, is_only_run: bool, lines: &
         };
         let detail = if step.detail.is_empty() { String::new() } else { format!(": {}", step.detail) };
         let prefix = if is_only_run { String::new() } else { format!("{}: ", run_titles(&now.scenario, &now.plan).0) };
-        lines.push(format!("{prefix}step {} {}{elapsed}{detail}", step.name, state_label(step.state)));
+        lines.push(format!("{prefix}step {} {}{elapsed}{detail}", label(now, step), state_label(step.state)));
     }
     if now.past_no_return && !before.is_some_and(|before| before.past_no_return) {
         lines.push(format!("run {} is past its point of no return", now.id));

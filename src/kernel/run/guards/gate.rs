@@ -17,6 +17,7 @@ use crate::run::guards::evaluate::{CheckContext, Objection, RunGuards};
 use crate::run::state::activity::{ActivityState, GateWait};
 use crate::run::state::driver::{Driver, PendingChange};
 use crate::run::steps::end::{cancel_instead_of_stop, resume_step};
+use crate::run::title::step_title;
 use crate::wording::RunFact;
 use crate::wording::hazards::{Dilemma, MissingEvidence};
 use crate::wording::stops::Resumption;
@@ -186,7 +187,7 @@ fn stop_run(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepI
     let reason = Dilemma { hazard, run: &run, step: &step, written_target }.to_string();
     driver.steps[index].state = ActivityState::Idle;
     let choices = with_alternatives(cx.inputs(), now, cx.journal.run(&run), &reason);
-    let subject = RunFact::Stopped { step: &step, stop: &choices }.of(&run);
+    let subject = RunFact::Stopped { step: &step_title(cx.journal.run(&run), index), stop: &choices }.of(&run);
     if cx.commit(
         now,
         JournalEntry::StepParked {

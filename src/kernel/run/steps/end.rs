@@ -23,6 +23,7 @@ use crate::run::state::activity::{Activity, ActivityState};
 use crate::run::state::driver::Driver;
 use crate::run::steps::growth::{can_serve_short, page_short_capacity};
 use crate::run::steps::retry::{is_optional, may_resume};
+use crate::run::title::step_title;
 use crate::wording::steps::{StepFailure, with_service_name};
 use crate::wording::stops::{Resumption, StepCommands, Stop};
 use crate::wording::{RunFact, RunTime};
@@ -192,7 +193,9 @@ fn stop_and_page(
         let id = driver.run.clone();
         let run = cx.journal.run(&id);
         let stop = stop_of(cx.inputs(), now, run, driver, index, without_output(&reason));
-        let subject = RunFact::Stopped { step: &step, stop: &Stop { may_resume: recheck.is_some(), ..stop } }.of(&id);
+        let subject =
+            RunFact::Stopped { step: &step_title(run, index), stop: &Stop { may_resume: recheck.is_some(), ..stop } }
+                .of(&id);
         // An API that serves reads but throttles changes would otherwise page at every timeout.
         let is_repeat = recheck.is_some() && driver.steps[index].has_resumed;
         let importance = if is_repeat { Importance::Info } else { Importance::Page };
@@ -299,7 +302,7 @@ pub(crate) fn resume_step(
 ) -> bool {
     let run = driver.run.clone();
     let step = cx.journal.run(&run).plan.steps[index].name.clone();
-    let subject = RunFact::Continues { step: &step, reason }.of(&run);
+    let subject = RunFact::Continues { step: &step_title(cx.journal.run(&run), index), reason }.of(&run);
     if !cx.commit(
         now,
         JournalEntry::StepUnparked { run: run.clone(), step, by: DAEMON_ACTOR.to_owned(), accepted: false },

@@ -159,20 +159,21 @@ fn about_runs(about: About<'_>, cause: &AbortCause) -> String {
     let (step, west, advice) = (&"promote".into(), &"west".into(), &advice::run_in_west());
     let (time, due) =
         (RunTime { took: MINUTES / 10, has_outage: true, rto: Some(RTO) }, Due { now: NOW, at: Some(SOON) });
-    let slow = SlowStep::Running { name: step, taken: MINUTES / 3, expected: MINUTES / 15, last_error: None };
+    let (id, title) = (&StepTitle::Id("promote".into()), &StepTitle::Words("promote RDS in west".to_owned()));
+    let slow = SlowStep::Running { name: title, taken: MINUTES / 3, expected: MINUTES / 15, last_error: None };
     let (service, east, run) = ("shop".into(), "east".into(), "RUN-20261230-001".into());
     let (stop, no_advice) = (&stops::refused(&run, step), &Advice::default());
     let facts = [
         Started { procedure: None, purpose: &Purpose::RestoreTraffic, is_lossless: false },
         PrecheckPassed,
         ContinuesAfterRestart,
-        StoppedAfterRestart { step, stop },
+        StoppedAfterRestart { step: id, stop },
         Asks { prompt: Prompt::Approval, step, message: "Promote it?", due: None },
         Asks { prompt: Prompt::Task, step, message: "Call the bank", due: Some(due) },
-        Stopped { step, stop },
-        Continues { step, reason: Resumption::TargetAnswers },
+        Stopped { step: id, stop },
+        Continues { step: id, reason: Resumption::TargetAnswers },
         Late { lateness: Lateness::MayMiss { rto: MINUTES, left: MINUTES / 3 }, step: Some(slow), advice: no_advice },
-        Late { lateness: Lateness::HasMissed { rto: MINUTES }, step: Some(SlowStep::Stopped(step)), advice },
+        Late { lateness: Lateness::HasMissed { rto: MINUTES }, step: Some(SlowStep::Stopped(id)), advice },
         ReprotectStalls { step: slow, advice: no_advice },
         Suspended { reason: DrillInterruption::RunStarts { label: "cart" } },
         Recovered { time, remaining_steps: 2 },
