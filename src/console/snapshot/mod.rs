@@ -167,7 +167,13 @@ async fn newest_records(handle: &dyn Handle, status: &StatusView) -> Records {
     let page = || Page { limit: Some(limit), ..Page::default() };
     let (incidents, runs, choices, orders) =
         tokio::join!(handle.incidents(page()), handle.runs(page()), handle.choices(), handle.open_orders());
-    Records { event: None, incidents, runs, choices, orders }
+    // The status has the forecast only for an outage of several services.
+    let lone = incidents.iter().find(|incident| incident.closed.is_none()).filter(|_| status.events.is_empty());
+    let event = match lone {
+        Some(incident) => handle.regional_event(&incident.event_name()).await,
+        None => None,
+    };
+    Records { event, incidents, runs, choices, orders }
 }
 
 /// Fetches an incident, its event, and the event's newest incidents and runs, in a fixed number of requests.

@@ -96,12 +96,7 @@ pub(crate) async fn approve(context: &Context, args: &ApproveArgs) -> Result<(),
     };
     let incident = select_incident(&incidents, args.incident.as_deref(), "waits for approval", is_pending)?;
     let scenario = context.client.explain(Some(&incident.scenario)).await?.pop();
-    // The journal has the time at which `on_no_answer` applies, and the page gave the one that meets the RTO.
-    let mut shown = incident.clone();
-    if let Some(Decision::AskApproval { until }) = scenario.as_ref().and_then(|scenario| scenario.decision.as_ref()) {
-        shown.decision = Some(Decision::AskApproval { until: *until });
-        shown.approval.iter_mut().for_each(|approval| approval.until = *until);
-    }
+    let shown = super::incidents::with_deadline_shown(incident, scenario.as_ref());
     let text = format!(
         "{}{}",
         render_incident(&shown, now(), &context.style),

@@ -6,8 +6,8 @@ use crate::cli::exit::{Exit, Failure, not_found};
 use crate::cli::render::operate::incident::{render_incident, render_incidents};
 use crate::cli::render::style::truncation_note;
 use kernel::OperatorCommand;
-use kernel::model::{EventName, IncidentId};
-use kernel::report::view::IncidentView;
+use kernel::model::{Decision, EventName, IncidentId};
+use kernel::report::view::{IncidentView, ScenarioView};
 use kernel::wording::names::scenario_title;
 
 /// Runs `failoverd incidents [ID]`.
@@ -17,13 +17,28 @@ use kernel::wording::names::scenario_title;
 pub(crate) async fn incidents(context: &Context, id: Option<&str>, limit: Option<usize>) -> Result<(), Failure> {
     if let Some(id) = id {
         let incident = fetch_incident(context, id).await?;
-        return context.print_view(&incident, || render_incident(&incident, now(), &context.style));
+        let scenario = match incident.approval {
+            Some(_) => context.client.explain(Some(&incident.scenario)).await.unwrap_or_default().pop(),
+            None => None,
+        };
+        let shown = with_deadline_shown(&incident, scenario.as_ref());
+        return context.print_view(&incident, || render_incident(&shown, now(), &context.style));
     }
     let max_rows = context.row_limit(limit);
     let incidents = context.client.newest_incidents(max_rows).await?;
     context.print_view(&incidents, || {
         render_incidents(&incidents, now(), &context.style) + &truncation_note(incidents.len(), max_rows, limit)
     })
+}
+
+/// The journal has the time at which `on_no_answer` applies. People are told the one that meets the RTO.
+pub(super) fn with_deadline_shown(incident: &IncidentView, scenario: Option<&ScenarioView>) -> IncidentView {
+    let mut shown = incident.clone();
+    if let Some(Decision::AskApproval { until }) = scenario.and_then(|scenario| scenario.decision.as_ref()) {
+        shown.decision = Some(Decision::AskApproval { until: *until });
+        shown.approval.iter_mut().for_each(|approval| approval.until = *until);
+    }
+    shown
 }
 
 /// Runs `failoverd ack`.
