@@ -4,12 +4,14 @@
 use crate::EngineEffect;
 use crate::decide::context::Inputs;
 use crate::decide::regions::following::wrong_region;
-use crate::journal::state::run::RunLedger;
+use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::{
-    Alert, AlertCause, AlertKey, Health, HumanDuration, MonoTime, NoticeKind, Now, Phase, StepEnd, StepGuard, Work,
+    Alert, AlertCause, AlertKey, Health, HumanDuration, MonoTime, NoticeKind, Now, Phase, Reference, StepEnd,
+    StepGuard, StepName, Work,
 };
 use crate::notify::context::Emitter;
+use crate::plan::ancestors_by_distance;
 use crate::run::context::RunContext;
 use crate::run::state::activity::ActivityState;
 use crate::run::state::driver::Driver;
@@ -17,7 +19,9 @@ use crate::run::steps::call::dispatch_call;
 use crate::run::steps::conditions::{StepDisposition, step_disposition};
 use crate::run::steps::end::{done, end_step, fail_step, stop_step};
 use crate::run::steps::retry::time_limit;
-use crate::wording::steps::{Skip, StepEvidence, StepFailure, WrongServer, unrendered_message};
+use crate::wording::steps::{
+    ApprovedWork, Skip, StepEvidence, StepFailure, WrongServer, unrendered_message, with_sources,
+};
 use crate::wording::{Due, Prompt, RunFact};
 
 /// Starts a ready step, or re-evaluates whether it has to run.
@@ -128,6 +132,31 @@ fn await_conditions(
     false
 }
 
+/// Returns the restores and the like that wait for an approval, each with the finished steps that have found its input.
+fn approved_work(run: &RunLedger, approval: StepIndex) -> Vec<ApprovedWork<'_>> {
+    let evidence = |name: &StepName| match &run.steps[run.step_index(name)?].state {
+        StepState::Ended(StepEnd::Done { evidence, .. }) => Some(evidence.as_str()),
+        _ => None,
+    };
+    let waiting = run.plan.steps.iter().filter_map(|step| {
+        let spec = step.work.action().filter(|spec| spec.works)?;
+        let mut earlier =
+            ancestors_by_distance(&run.plan, &step.name).into_iter().filter_map(|name| run.plan.step(name));
+        let nearest = earlier.find(|step| matches!(step.work, Work::Approval { .. }))?;
+        if nearest.name != run.plan.steps[approval].name {
+            return None;
+        }
+        let target = run.resolved_target(spec).ok()?;
+        let references = Reference::find_all(&spec.params);
+        let sources = references.iter().flat_map(|(_, reference)| match reference {
+            Reference::Output { steps, .. } => steps.as_slice(),
+            _ => &[],
+        });
+        Some(ApprovedWork { kind: &spec.kind, target, sources: sources.filter_map(evidence).collect() })
+    });
+    waiting.collect()
+}
+
 /// Sends an operator the step's approval request or task, or a reminder of it.
 pub(crate) fn prompt_operator(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex) -> bool {
     let run = cx.journal.run(&driver.run);
@@ -142,6 +171,10 @@ pub(crate) fn prompt_operator(cx: &mut RunContext<'_>, now: Now, driver: &mut Dr
     };
     // The request is sent even if one of its values is missing.
     let message = run.render_message(index, message).unwrap_or_else(|error| unrendered_message(message, &error));
+    let message = match prompt {
+        Prompt::Approval => with_sources(&message, &approved_work(run, index)),
+        Prompt::Task | Prompt::TaskReminder => message,
+    };
     let deadline = driver.steps[index].deadline.filter(|_| matches!(step.work, Work::Task { .. }));
     let due = deadline.map(|at| Due { now: now.wall, at: Some(now.wall_of(at)) });
     let subject = RunFact::Asks { prompt, step: &step.name, message: &message, due }.of(&run.id);
