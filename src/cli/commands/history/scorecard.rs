@@ -10,7 +10,7 @@ use crate::cli::exit::{Failure, print, print_json, print_verbatim};
 use crate::cli::options::Global;
 use crate::cli::render::Style;
 use crate::cli::render::history::matrix::plain;
-use crate::cli::render::history::scorecard::{render_blocked, render_markdown, render_scorecard};
+use crate::cli::render::history::scorecard::{render_blocked, render_markdown, render_open_claims, render_scorecard};
 use crate::store;
 use kernel::report::view::Page;
 
@@ -38,6 +38,7 @@ pub struct ScorecardArgs {
 pub async fn scorecard(global: &Global, args: &ScorecardArgs) -> Result<(), Failure> {
     let is_table = !args.markdown && !global.json && std::io::stdout().is_terminal();
     let limit = args.limit.or(is_table.then_some(DEFAULT_ROW_LIMIT));
+    let mut open_claims = Vec::new();
     let (card, blocked) = match &args.state {
         Some(file) => {
             let ledger = store::read_ledger(&state_file(global, file.as_deref())?)?;
@@ -49,20 +50,19 @@ pub async fn scorecard(global: &Global, args: &ScorecardArgs) -> Result<(), Fail
             let client = Context::new(global)?.client;
             let incidents = client.newest_incidents(MAX_INCIDENTS).await?;
             let unmoved = incidents.iter().filter(|incident| incident.run.is_none());
-            (
-                client.scorecard(limit).await?,
-                render_blocked(unmoved.map(|incident| (&incident.id, incident.decision.as_ref()))),
-            )
+            let blocked = render_blocked(unmoved.map(|incident| (&incident.id, incident.decision.as_ref())));
+            open_claims = render_open_claims(&client.status().await?, &client.claims().await);
+            (client.scorecard(limit).await?, blocked)
         }
     };
     if args.markdown {
-        let blocked: String = blocked.iter().map(|line| format!("\n{}\n", plain(line))).collect();
+        let blocked: String = blocked.iter().chain(&open_claims).map(|line| format!("\n{}\n", plain(line))).collect();
         print_verbatim(&(render_markdown(&card) + &blocked))
     } else if global.json {
         print_json(&card)
     } else {
         let has_table = !card.rows.is_empty() || blocked.is_empty();
         let table = if has_table { render_scorecard(&card, now(), &Style::detect()) } else { String::new() };
-        print(&blocked.iter().fold(table, |text, line| text + line + "\n"))
+        print(&blocked.iter().chain(&open_claims).fold(table, |text, line| text + line + "\n"))
     }
 }

@@ -6,8 +6,11 @@ use super::matrix::plain;
 use crate::cli::render::style::{Style, Tone, sanitize};
 use crate::cli::render::time::{absolute, format_span, table_time};
 use kernel::model::{Decision, Grade, HumanDuration, IncidentId, WallTime};
+use kernel::report::claims::{ClaimState, ClaimView, ServiceClaims};
+use kernel::report::protection::{Protection, Reason};
 use kernel::report::scorecard::{Scorecard, ScorecardRow};
 use kernel::report::slo::{ServiceLevel, format_percent, format_window};
+use kernel::report::view::StatusView;
 use kernel::wording::names::titles_of;
 
 const HEADINGS: [&str; 7] = ["INCIDENT", "SCENARIO", "PLAN", "WOULD ACT", "TOTAL / RTO", "LOSS / RPO", "GRADE"];
@@ -92,6 +95,22 @@ pub(crate) fn render_blocked<'a>(
             Some(sanitize(&format!("{id} was blocked, as it would be in mode auto: {reason}")))
         }
         _ => None,
+    });
+    lines.collect()
+}
+
+/// Returns a line for each claim that mode `auto` would not have proved today. Past grades say nothing about those.
+pub(crate) fn render_open_claims(status: &StatusView, claims: &[ServiceClaims]) -> Vec<String> {
+    let lines = status.protection.iter().flat_map(|Protection { service, unprotected }| {
+        let lacks_only_mode = unprotected.as_ref().is_some_and(|why| why.reason == Reason::AlertOnly);
+        let is_open = move |own: &&ClaimView| match own.state {
+            ClaimState::Proved => false,
+            ClaimState::NotProved => true,
+            ClaimState::Broken => !lacks_only_mode,
+        };
+        let own = ServiceClaims::find(claims, service.as_str()).into_iter().flat_map(|own| &own.claims);
+        own.filter(is_open)
+            .map(move |own| sanitize(&format!("{service}: {}: {}: {}", own.claim, own.state, own.evidence)))
     });
     lines.collect()
 }
