@@ -56,7 +56,6 @@ pub(super) async fn compare_releases(
 #[derive(Clone, Copy)]
 struct ServiceNow {
     has_moved: bool,
-    /// A daemon has said that no move is under way, which would explain any size.
     is_at_rest: bool,
 }
 
@@ -80,9 +79,6 @@ async fn compare_sizes(
     clients: &Clients,
     deadline: Instant,
 ) -> Option<Vec<Finding>> {
-    if !service.is_at_rest {
-        return None;
-    }
     let (own, other) = (active.terms.adjustment()?, standby.terms.adjustment()?);
     let is_active_only = match own.change {
         AdjustmentKind::Start => true,
@@ -92,7 +88,7 @@ async fn compare_sizes(
     let sides = [(active.work.action()?, own.region.as_str()), (standby.work.action()?, other.region.as_str())];
     // Traffic does not wait for a worker. Whatever it waits for is started in any case.
     let worker = (is_active_only && standby.terms.post_recovery).then_some(&standby.name);
-    let role = WorkloadRole { is_active_only, has_moved: service.has_moved };
+    let role = WorkloadRole { is_active_only, has_moved: service.has_moved, is_at_rest: service.is_at_rest };
     Some(check_workload(sides, role, worker, clients, deadline).await)
 }
 

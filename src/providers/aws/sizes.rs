@@ -50,6 +50,9 @@ pub(super) async fn check<W: Workload>(
     clients: &Arc<Clients>,
     deadline: Instant,
 ) -> WorkloadCheck {
+    if !role.is_at_rest {
+        return WorkloadCheck::default();
+    }
     let (own, other) = tokio::join!(fetch_size(active, clients, deadline), fetch_size(standby, clients, deadline));
     let mut check = WorkloadCheck::default();
     if role.is_active_only

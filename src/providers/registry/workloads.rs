@@ -65,7 +65,7 @@ pub async fn check_workload(
         }
         _ => WorkloadCheck::default(),
     };
-    if let Some((step, activity)) = worker.zip(check.activity) {
+    if let Some((step, activity)) = worker.filter(|_| role.is_at_rest).zip(check.activity) {
         let seen =
             Sighting { step: step.clone(), region: active_region.to_owned(), activity, has_moved: role.has_moved };
         stopped_workers::record(Sides { active, standby }, seen, &clients, deadline).await;

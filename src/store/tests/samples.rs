@@ -345,7 +345,6 @@ pub(super) fn assert_kind_covered(entry: &JournalEntry) {
         JournalEntry::MaintenanceStarted { .. } | JournalEntry::MaintenanceEnded { .. } => {}
         JournalEntry::TokenCreated { .. } | JournalEntry::TokenRevoked { .. } | JournalEntry::SignedOut { .. } => {}
         JournalEntry::EpochsSkipped { .. } => {}
-        _ => {}
     }
 }
 

@@ -146,7 +146,7 @@ async fn deploy_that_undoes_a_move_is_reported_with_its_remedy() -> Result<()> {
     let (active, standby, clients) = (scale("new", 3), scale("old", 3), clients());
     let reasons = async || {
         let sides = [(&active.spec, "west"), (&standby.spec, "east")];
-        let role = WorkloadRole { is_active_only: true, has_moved: true };
+        let role = WorkloadRole { is_active_only: true, has_moved: true, is_at_rest: true };
         let findings = check_workload(sides, role, None, &clients, Instant::now() + WAIT_TIMEOUT).await;
         findings.iter().map(|finding| finding.verdict.reason().to_owned()).collect::<Vec<_>>().join("\n")
     };

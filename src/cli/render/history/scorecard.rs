@@ -6,11 +6,10 @@ use super::matrix::plain;
 use crate::cli::render::style::{Style, Tone, sanitize};
 use crate::cli::render::time::{absolute, format_span, table_time};
 use kernel::model::{Decision, Grade, HumanDuration, IncidentId, WallTime};
-use kernel::report::claims::{ClaimState, ClaimView, ServiceClaims};
 use kernel::report::protection::{Protection, Reason};
 use kernel::report::scorecard::{Scorecard, ScorecardRow};
 use kernel::report::slo::{ServiceLevel, format_percent, format_window};
-use kernel::report::view::StatusView;
+use kernel::report::view::{ClaimState, ClaimView, ServiceClaims, StatusView};
 use kernel::wording::names::titles_of;
 
 const HEADINGS: [&str; 7] = ["INCIDENT", "SCENARIO", "PLAN", "WOULD ACT", "TOTAL / RTO", "LOSS / RPO", "GRADE"];

@@ -36,7 +36,7 @@ fn every_reason_for_an_unknown() {
             Hold::LagUnknown { probe: "shop-db-west".into(), why: mismatch.to_string() }.to_string()
         }),
         display(source, "MissingQuorum", &quorums),
-        format!("# NoVerdict\n{verdict}\n"),
+        format!("# NoVerdict\n{verdict}\n{}\n", NoVerdict { silent: &[], without_probe: &["east-1"], ..verdict }),
         display(source, "UnusableSource", &sources),
     ];
     insta::assert_snapshot!(sections.concat());

@@ -4,15 +4,7 @@ use crate::model::{Hold, ProbeName};
 use crate::wording::loss::*;
 
 fn copy() -> SavedCopy {
-    SavedCopy {
-        service: "shop".into(),
-        region: "east".into(),
-        place: "shop.sql".into(),
-        host: None,
-        bytes: None,
-        saved_at: NOW,
-        run: "RUN-20261230-001".into(),
-    }
+    SavedCopy::new("shop".into(), "east".into(), "shop.sql".into(), NOW, "RUN-20261230-001".into())
 }
 
 fn report(writes: OwnWrites, note: Option<&str>) -> WritesReport {

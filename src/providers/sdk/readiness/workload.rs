@@ -16,6 +16,8 @@ pub struct WorkloadRole {
     pub is_active_only: bool,
     /// The active region is not the first, so the team's files may still describe it as a standby.
     pub has_moved: bool,
+    /// A daemon has said that no run of the service is under way, which could explain any size.
+    pub is_at_rest: bool,
 }
 
 /// What a workload does in the active region.

@@ -600,6 +600,7 @@ impl Rejoin {
             let retired = self.replaced(retired, instances);
             follow_up.push(retired.describe_kept(blocker, call_deadline(context, PROXY_TIMEOUT)).await);
             follow_up.extend(retired.describe_losses(replica));
+            follow_up.extend(retired.describe_terraform_repair());
         }
         // A run that only finishes the work of an earlier one still has to report the instance that is kept.
         if (is_created_by_step(replica, context) || !follow_up.is_empty())
@@ -614,10 +615,13 @@ impl Rejoin {
             let bytes = storage_bytes(instances.retired.present().unwrap_or(replica).allocated_storage());
             outputs.extend(bytes.map(|bytes| ("saved_bytes".to_owned(), bytes.to_string())));
         }
+        outputs.values_mut().for_each(|value| *value = sanitize_output(value));
         if !follow_up.is_empty() {
-            outputs.insert("follow_up".to_owned(), follow_up.join(". "));
+            // Each part has the limit of an output, so that a long list does not cut off the commands after it.
+            let parts: Vec<String> = follow_up.iter().map(|part| sanitize_output(part)).collect();
+            outputs.insert("follow_up".to_owned(), parts.join(". "));
         }
-        outputs.into_iter().map(|(name, value)| (name, sanitize_output(&value))).collect()
+        outputs
     }
 }
 

@@ -145,6 +145,18 @@ impl Replaced<'_> {
         )
     }
 
+    /// Returns the commands that take Terraform's state from this instance, which it follows by its resource ID, to the
+    /// new replica.
+    pub(super) fn describe_terraform_repair(&self) -> Option<String> {
+        let RdsRejoin { instance, region, source_region, .. } = self.params;
+        Some(format!(
+            "If Terraform manages it, run this for {region} before the next apply: `a=$(terraform state list -id={}) && \
+             terraform state rm \"$a\" && terraform import \"$a\" {instance}`, and for {source_region}: `terraform apply \
+             -refresh-only`",
+            self.instance.dbi_resource_id()?
+        ))
+    }
+
     /// Returns a sentence each for the primary and the new `replica`, if it lacks something that this instance had.
     pub(super) fn describe_losses(&self, replica: &DbInstance) -> Vec<String> {
         let mut sentences = Vec::new();
