@@ -3,14 +3,14 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help build test test-long test-offline test-demo test-simulator build-tests check-long-requirements nightly advisories lint sim cases histories mutants faults chaos fuzz packages from-source demo screenshots bench bench-detect bench-runtime bench-cost clean
+.PHONY: help build test test-long test-offline test-demo test-simulator build-tests check-long-requirements nightly advisories lint sim cases servers histories mutants faults chaos fuzz packages from-source demo screenshots bench bench-detect bench-runtime bench-cost clean
 export PATH := $(PATH):$(HOME)/.cargo/bin
 
 # `make test` builds just what `cargo test` builds. The long suites need an optimized kernel, and get a build of our own
 # crates for themselves, which clippy compiles and lints. `cargo clippy` and `cargo doc` would check every dependency once
 # more. CI sets LONG_BUILD for `make test` too.
 CARGO_FLAGS := --locked
-ifneq ($(LONG_BUILD)$(filter test-long faults cases histories,$(MAKECMDGOALS)),)
+ifneq ($(LONG_BUILD)$(filter test-long servers faults cases histories,$(MAKECMDGOALS)),)
 export LONG_BUILD := 1
 # `deny` in CI, whose compiler is fixed. A newer one has new warnings, which must not stop anybody else.
 export WARNINGS ?= warn
@@ -37,6 +37,7 @@ build: ## The optimized binary: target/release/failoverd
 
 # The tests on real servers that `make test` runs. They need no root, and only what Debian and Ubuntu have.
 ROUND_TRIPS := two_way::pairs:: two_way::mysql::mariadb every_aws_action_completes
+AT_NIGHT := $(shell grep '^[a-z]' tests/it/at_night.txt)
 # The tests of declared services that play only a tenth without SIM_FULL: CI plays all of the first, the night the others.
 HISTORIES := tests::random::
 CASES := cases::pairs:: cases::every_command:: cases::formats::
@@ -75,7 +76,7 @@ define side_by_side
 nice -n 10 $(MAKE) test-offline >"$$logs/offline" 2>&1 & offline=$$!; \
 nice -n 19 $(MAKE) test-simulator >"$$logs/simulator" 2>&1 & simulator=$$!; set +m; \
 trap 'kill -- -$$offline -$$simulator 2>/dev/null || true; rm -r "$$logs"' EXIT; failed=0; \
-$(PHASE) 'tests on servers' $(NEXTEST) --test-threads $(THREADS) -- $(ROUND_TRIPS:%=--skip %) || failed=$$?; \
+$(PHASE) 'tests on servers' $(NEXTEST) --test-threads $(THREADS) -- $(ROUND_TRIPS:%=--skip %) $(AT_NIGHT:%=--skip %) || failed=$$?; \
 wait $$offline || failed=$$?; cat "$$logs/offline"; \
 $(MAKE) test-demo || failed=$$?; \
 wait $$simulator || failed=$$?; cat "$$logs/simulator"; \
@@ -99,7 +100,7 @@ test-simulator:
 
 # The number of the day, so that each night plays seeds that no earlier one has played.
 NIGHT ?= $(shell echo $$(($$(date +%s) / 86400)))
-NIGHTLY := sim cases faults histories chaos fuzz advisories
+NIGHTLY := sim cases servers faults histories chaos fuzz advisories
 
 nightly: ## All that runs each night, for hours (as root). PARTS="sim faults" runs only those
 	@failed=; for part in $(or $(PARTS),$(NIGHTLY)); do \
@@ -118,6 +119,10 @@ advisories: ## Known vulnerabilities of the dependencies; fails without their da
 
 cases: ## Each pair of faults, each command and each stored format, on declared services
 	@SIM_FULL=1 cargo test $(CARGO_FLAGS) --quiet --lib -- $(CASES)
+
+servers: check-long-requirements ## The tests on servers that CI leaves out: tests/it/at_night.txt (as root)
+	@tests/fleet/install.sh long
+	@$(UMASK); $(NEXTEST) --test-threads $(THREADS) -- $(AT_NIGHT)
 
 histories: ## Random histories of declared services on each shape: EACH=100, DRAWN=5000 shapes, from FROM=0, for SHAPE=cold/2 only
 	@SIM_HISTORIES=$(or $(EACH),100) SIM_DRAWN=$(or $(DRAWN),5000) SIM_FROM=$(or $(FROM),0) SIM_SHAPE=$(SHAPE) \

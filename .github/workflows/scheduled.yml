@@ -14,7 +14,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [sim, cases, faults, histories, chaos, fuzz, advisories]
+        part: [sim, cases, servers, faults, histories, chaos, fuzz, advisories]
     runs-on: ubuntu-latest
     timeout-minutes: 300
     container:
@@ -30,7 +30,7 @@ jobs:
           node-version: 20
       - uses: mamba-org/setup-micromamba@v2
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - if: matrix.part == 'faults'
+      - if: matrix.part == 'faults' || matrix.part == 'servers'
         run: cargo install --locked cargo-nextest
       - run: make nightly PARTS=${{ matrix.part }}
       - if: failure()
