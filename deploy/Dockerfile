@@ -13,9 +13,9 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
 
 FROM debian:bookworm-slim
 # Without certificate authorities no HTTPS client can be built: not for AWS, not for a probe.
-# etcd is for the three members of the Helm chart.
+# etcd is for the three members of the Helm chart, and sqlite3 backs up the state.
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends ca-certificates etcd-server \
+    && apt-get install -y --no-install-recommends ca-certificates etcd-server sqlite3 \
     && rm -rf /var/lib/apt/lists/*
 RUN --mount=source=deploy/image-root.sh,target=/image-root.sh /image-root.sh /
 COPY --from=build /out/ /

@@ -6,7 +6,7 @@ umask 022
 work="$(mktemp -d)"
 trap 'rm -rf --one-file-system "$work"' EXIT
 image="$work/oci:$("$1" --version | cut -d' ' -f2)"
-"$(dirname "$0")/debian/bare.sh" "$work/root" ca-certificates,etcd-server
+"$(dirname "$0")/debian/bare.sh" "$work/root" ca-certificates,etcd-server,sqlite3
 rm -rf "$work"/root/etc/apt/sources.list* "$work"/root/etc/{hostname,resolv.conf}
 install -s "$1" "$work/root/usr/bin/failoverd"
 "$(dirname "$0")/image-root.sh" "$work/root"

@@ -63,6 +63,20 @@ async fn init_follows_names_to_resources_with_generated_names() -> Result<()> {
     run_script("aws_init.py", |script| script.envs(moto.env())).await
 }
 
+#[tokio::test]
+async fn workloads_on_aws_are_watched_and_a_stopped_worker_stays_stopped() -> Result<()> {
+    let moto = Moto::start().await?;
+    run_script("aws_workloads.py", |script| script.envs(moto.env())).await
+}
+
+/// See "Terraform" in docs/contributing.md.
+#[tokio::test]
+#[ignore = "needs OpenTofu and its AWS provider"]
+async fn terraform_plans_no_change_after_a_cycle() -> Result<()> {
+    let moto = Moto::start().await?;
+    run_script_for(Duration::from_mins(25), "terraform.py", |script| script.envs(moto.env())).await
+}
+
 async fn move_in_aws_time(kind: &str) -> Result<()> {
     let moto = Moto::start().await?;
     run_script_for(Duration::from_mins(25), "aws_managed.py", |script| script.arg(kind).envs(moto.env())).await
@@ -116,7 +130,9 @@ async fn helm_and_init_with_a_real_api_server() -> Result<()> {
 #[tokio::test]
 async fn chart_moves_a_service_between_its_own_cluster_and_another() -> Result<()> {
     let kube = Kube::real().await?;
-    run_script("two_clusters.py", |script| script.env("KUBECONFIG", kube.kubeconfig())).await
+    let moto = Moto::start().await?;
+    moto.create_db_with_replica("shop", "shop-west").await?;
+    run_script("two_clusters.py", |script| script.envs(moto.env()).env("KUBECONFIG", kube.kubeconfig())).await
 }
 
 #[tokio::test]
