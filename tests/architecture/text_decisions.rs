@@ -13,7 +13,7 @@ use crate::{assert_none, read};
 /// The modules and functions that may inspect text, by what they read. None of it says what a run is for or why it
 /// ended.
 const READERS: [(&str, &[&str]); 7] = [
-    ("the bytes of the earlier formats", &["journal::legacy", "model::legacy"]),
+    ("the bytes of the earlier formats", &["model::legacy"]),
     (
         "what a user wrote in the configuration or in a command",
         &[
@@ -71,7 +71,9 @@ const READERS: [(&str, &[&str]); 7] = [
         &[
             "decide::placement::observe::fences::only_makes_read_only",
             "plan::application::standby_needs_writer",
-            "plan::router_check",
+            "model::execution::action_facts::released_ttl",
+            "model::execution::router_check",
+            "run::steps::begin::approved_restores",
             "report::readiness::findings::defer_created_resources",
             "run::guards::failed_fence::failed_fence",
         ],

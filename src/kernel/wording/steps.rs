@@ -282,18 +282,17 @@ pub(crate) fn with_service_name(error: &str, service: &ServiceName) -> String {
     error.replace("reprotect SERVICE", &format!("reprotect {service}"))
 }
 
-/// A step that reads a file or a backup, and that an approval allows.
-pub(crate) struct ApprovedWork<'a> {
-    pub(crate) kind: &'a crate::model::ActionKind,
+/// The restore of a dump that an approval allows.
+pub(crate) struct Restore<'a> {
     pub(crate) target: String,
     /// The evidence of the steps whose outputs it uses.
     pub(crate) sources: Vec<&'a str>,
 }
 
 /// Adds to an approval's question what would be restored, which its author could not know.
-pub(crate) fn with_sources(question: &str, work: &[ApprovedWork<'_>]) -> String {
-    work.iter().fold(question.to_owned(), |text, ApprovedWork { kind, target, sources }| {
+pub(crate) fn with_sources(question: &str, work: &[Restore<'_>]) -> String {
+    work.iter().fold(question.to_owned(), |text, Restore { target, sources }| {
         let sources: String = sources.iter().flat_map(|source| ["; ", source]).collect();
-        format!("{text} [{kind}: {target}{sources}]")
+        format!("{text} This restores {target}{sources}")
     })
 }

@@ -157,8 +157,7 @@ pub(super) fn check_change(scene: Scene<'_>, seat: &Seat, run: &RunLedger, chang
 fn is_fuller_copy(scene: Scene<'_>, server: ServerId, source: ServerId) -> bool {
     let databases = &scene.world.databases;
     let is_marked = scene.memory.servers.get(server).is_some_and(|memory| memory.is_fuller_copy);
-    // Writes that were given up stay so in every copy.
-    let extra = databases[server].log.shared_with(&scene.missing(source));
+    let extra = databases[server].log.without(&databases[source].log);
     is_marked && databases[server].source == Some(source) && !extra.is_empty()
 }
 

@@ -189,7 +189,9 @@ impl<'s> Scene<'s> {
         let scenarios = self.memory.shown.iter().flat_map(|status| &status.scenarios);
         let mut own =
             scenarios.filter(|view| view.service.as_ref() == Some(&self.service.name) && view.fails_over_to.is_some());
-        own.next().map_or(self.engine.settings().mode, |view| view.mode)
+        let settings = self.engine.settings();
+        let configured = settings.scenarios.iter().filter(|scenario| scenario.service == self.service.name);
+        own.next().map_or_else(|| configured.fold(settings.mode, |mode, own| mode.max(own.mode)), |view| view.mode)
     }
 
     pub(super) fn is_in_window(self) -> bool {

@@ -27,7 +27,7 @@ async fn wait_for_stop(rig: &DaemonFixture, daemon: &mut Daemon, step: &str, fra
             stopped_step(run).is_some_and(|stopped| stopped.name.as_str() == step)
         })
         .await?;
-    wait_for_page(rig, &[&[&format!("is stopped at step {step}"), run.id.as_str()], fragments].concat()).await?;
+    wait_for_page(rig, &[&["is stopped at step", step, run.id.as_str()], fragments].concat()).await?;
     Ok(run)
 }
 

@@ -431,14 +431,14 @@ impl ServiceState {
     /// Panics if the fields contradict each other. The decision relies on each of these, and checks none.
     pub(crate) fn assert_consistent(&self) {
         let active = self[ACTIVE];
-        assert!(self.regions.len() >= 2 && self.places.len() == self.regions.len(), "regions: {self:?}");
-        assert!(self.all().all(|id| self.region_at(self.places[id.0]) == Some(id)), "a region twice: {self:?}");
+        assert!(self.regions.len() >= 2 && self.places.len() == self.regions.len(), "{self:?}");
+        assert!(self.all().all(|id| self.region_at(self.places[id.0]) == Some(id)), "{self:?}");
         // The other regions are measured against the active one.
         assert_eq!((active.lacks, active.extra, active.succession), (Writes::None, Writes::None, Succession::Current));
-        assert!(self.current_move().is_none_or(|current| self.others().any(|id| id == current.to)), "move: {self:?}");
+        assert!(self.current_move().is_none_or(|current| self.others().any(|id| id == current.to)), "{self:?}");
         for region in &self.regions {
             let needs_primary = region.is_partly_promoted || region.is_in_use;
-            assert!(!needs_primary || region.database == Database::Writable, "no primary: {region:?}");
+            assert!(!needs_primary || region.database == Database::Writable, "{region:?}");
         }
     }
 

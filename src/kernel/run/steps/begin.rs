@@ -19,9 +19,7 @@ use crate::run::steps::call::dispatch_call;
 use crate::run::steps::conditions::{StepDisposition, step_disposition};
 use crate::run::steps::end::{done, end_step, fail_step, stop_step};
 use crate::run::steps::retry::time_limit;
-use crate::wording::steps::{
-    ApprovedWork, Skip, StepEvidence, StepFailure, WrongServer, unrendered_message, with_sources,
-};
+use crate::wording::steps::{Restore, Skip, StepEvidence, StepFailure, WrongServer, unrendered_message, with_sources};
 use crate::wording::{Due, Prompt, RunFact};
 
 /// Starts a ready step, or re-evaluates whether it has to run.
@@ -132,14 +130,14 @@ fn await_conditions(
     false
 }
 
-/// Returns the restores and the like that wait for an approval, each with the finished steps that have found its input.
-fn approved_work(run: &RunLedger, approval: StepIndex) -> Vec<ApprovedWork<'_>> {
+/// Returns the restores of dumps that wait for an approval, each with the finished steps that have found its input.
+fn approved_restores(run: &RunLedger, approval: StepIndex) -> Vec<Restore<'_>> {
     let evidence = |name: &StepName| match &run.steps[run.step_index(name)?].state {
         StepState::Ended(StepEnd::Done { evidence, .. }) => Some(evidence.as_str()),
         _ => None,
     };
     let waiting = run.plan.steps.iter().filter_map(|step| {
-        let spec = step.work.action().filter(|spec| spec.works)?;
+        let spec = step.work.action().filter(|spec| spec.kind.as_str() == "postgres.restore")?;
         let mut earlier =
             ancestors_by_distance(&run.plan, &step.name).into_iter().filter_map(|name| run.plan.step(name));
         let nearest = earlier.find(|step| matches!(step.work, Work::Approval { .. }))?;
@@ -152,7 +150,7 @@ fn approved_work(run: &RunLedger, approval: StepIndex) -> Vec<ApprovedWork<'_>> 
             Reference::Output { steps, .. } => steps.as_slice(),
             _ => &[],
         });
-        Some(ApprovedWork { kind: &spec.kind, target, sources: sources.filter_map(evidence).collect() })
+        Some(Restore { target, sources: sources.filter_map(evidence).collect() })
     });
     waiting.collect()
 }
@@ -172,7 +170,7 @@ pub(crate) fn prompt_operator(cx: &mut RunContext<'_>, now: Now, driver: &mut Dr
     // The request is sent even if one of its values is missing.
     let message = run.render_message(index, message).unwrap_or_else(|error| unrendered_message(message, &error));
     let message = match prompt {
-        Prompt::Approval => with_sources(&message, &approved_work(run, index)),
+        Prompt::Approval => with_sources(&message, &approved_restores(run, index)),
         Prompt::Task | Prompt::TaskReminder => message,
     };
     let deadline = driver.steps[index].deadline.filter(|_| matches!(step.work, Work::Task { .. }));

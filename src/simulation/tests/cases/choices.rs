@@ -23,7 +23,7 @@ fn application_outage_fences_nothing_while_the_router_fails() {
         break_router(&mut case, is_silent);
         case.break_health(A);
         case.expect_unfenced(60, A);
-        assert!(case.pages("traffic cannot be moved") + case.pages("step check-route") > 0, "{}", case.trace());
+        assert!(case.pages("traffic cannot be moved") + case.pages("test Route 53") > 0, "{}", case.trace());
         case.repair_health(A);
         case.expect_unfenced(60, A);
         assert!(case.ledger().active_runs().next().is_none(), "{}", case.trace());
@@ -61,7 +61,7 @@ fn third_region_is_not_offered_while_the_promoted_one_waits_for_the_router() {
     case.lose(A);
     case.expect(25, |case| case.is_writable(SHOP, B));
     case.run_for(300);
-    assert!(case.pages("step route") > 0 && case.pages("shop@c") == 0, "{}", case.trace());
+    assert!(case.pages("point Route 53") > 0 && case.pages("shop@c") == 0, "{}", case.trace());
 }
 
 #[test]

@@ -12,7 +12,8 @@ fn shared_database() -> Case {
 #[test]
 fn fence_that_has_started_spares_a_side_that_got_the_traffic() {
     let mut case = Case::new(Setup { traffic_interval_secs: 10, ..Setup::default() });
-    case.known = Some(Breach::AdviceTakesDatabase);
+    // With a read of the record every 10 s, both sides seem to have as many writes.
+    case.known = Some(Breach::AdviceLosesMore);
     case.lose(A);
     case.run_for(25);
     case.restart(A);
