@@ -139,7 +139,7 @@ role = r"--set=serviceAccount.annotations.eks\.amazonaws\.com/role-arn=arn:aws:i
 # The second release must not collide with the first.
 for release in ["shop", "second"]:
     run("helm", "install", release, CHART, "--set-file=config=failoverd.toml,rbac=rbac.yaml", "--values=values.json", role,
-        "--set=secrets={east},ports.switches=9465")
+        "--set=region=us-west-2,secrets={east},ports.switches=9465")
 has(run("kubectl", "get", "serviceaccount/shop", "statefulset/shop", "-o=json"), "role/failoverd")
 [daemon] = pods("shop", connect)
 until(lambda: has(" ".join(daemon.failoverd("services").split()), "shop us-east-1 yes, not proved us-west-2 (ready)"))
