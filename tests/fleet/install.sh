@@ -59,6 +59,7 @@ long           shellcheck                    shellcheck
 long           ruff==0.17.8                  -
 long           mypy==2.5.0                   -
 long           bubblewrap                    bwrap
+long           sqlite3                       sqlite3
 faults,packages  pgbackrest                  pgbackrest
 faults         dbus                          dbus-daemon
 faults         git                           git

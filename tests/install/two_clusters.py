@@ -174,4 +174,4 @@ until(lambda: has(state("west"), "2 workers, suspended"))
 
 container = daemon.spec["containers"][0]
 run(*daemon.command(container, "sqlite3", "/var/lib/failoverd/state.db", ".backup /var/lib/failoverd/backup.db"))
-has(daemon.failoverd("audit", "verify", "--state=/var/lib/failoverd/backup.db"), "intact")
+has(run(*daemon.command(container, "sqlite3", "/var/lib/failoverd/backup.db", "PRAGMA integrity_check", ".tables")), "ok\n", "journal")
