@@ -80,8 +80,26 @@ pub fn step_title(run: &RunView, step: &StepView) -> String {
 
 /// Like [`step_title`], for a step that is known by its ID and its target.
 pub fn title_of(scenario: &ScenarioName, plan: &PlanName, step: &str, target: &str) -> String {
-    let generated = Generated::of_run(scenario, plan);
-    generated.and_then(|generated| describe(generated.procedure, step, target)).unwrap_or_else(|| step.to_owned())
+    let procedure = match resize_of(scenario, plan) {
+        // All steps of a resize act in one region.
+        Some((_, region)) => Some(Procedure::Failover { from: region, to: region }),
+        None => Generated::of_run(scenario, plan).map(|generated| generated.procedure),
+    };
+    procedure.and_then(|procedure| describe(procedure, step, target)).unwrap_or_else(|| step.to_owned())
+}
+
+/// Returns the change and the region of a resize, which runs as `shop@stop-east`.
+fn resize_of<'a>(scenario: &ScenarioName, plan: &'a PlanName) -> Option<(&'a str, &'a str)> {
+    let (service, change) = plan.as_str().split_once('@')?;
+    Procedure::of_scenario(scenario.as_str(), service)?;
+    change.split_once('-')
+}
+
+/// True for a run that fences a database or stops a worker in the region that a service has left.
+pub fn is_for_former_region(run: &RunView) -> bool {
+    let procedure = Generated::of_run(&run.scenario, &run.plan).map(|generated| generated.procedure);
+    matches!(procedure, Some(Procedure::Fence { .. }))
+        || matches!(resize_of(&run.scenario, &run.plan), Some(("stop", _)))
 }
 
 fn describe(procedure: Procedure<'_>, step: &str, target: &str) -> Option<String> {
@@ -136,6 +154,8 @@ mod tests {
         assert_eq!(stop.as_deref(), Some("stop shop/worker in east"));
         assert_eq!(title("promote-redis-2", "").as_deref(), Some("promote Redis 2 in west"));
         assert_eq!(title("route-postgres-record", "").as_deref(), Some("point the name of PostgreSQL at west"));
+        let resize = title_of(&"shop-east-to-west".into(), &"shop@stop-us-east-1".into(), "stop-ecs-2", "");
+        assert_eq!(resize, "stop ECS 2 in us-east-1");
         // A user's own step, and one for a third region.
         assert_eq!([title("stop-billing", ""), title("rejoin-redis-north", "")], [None, None]);
     }

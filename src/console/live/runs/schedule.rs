@@ -3,8 +3,8 @@
 use std::collections::{HashMap, HashSet};
 
 use kernel::model::{StepName, WallTime};
+use kernel::report::part_names::is_for_former_region;
 use kernel::report::view::{RunView, StepStateView, StepView};
-use kernel::wording::names::{Generated, Procedure};
 
 /// A start and an end.
 pub(in crate::console::live) type Period = (WallTime, WallTime);
@@ -82,9 +82,8 @@ pub(in crate::console::live) fn expected_end(run: &RunView, now: WallTime) -> Wa
     run.ended.or_else(|| schedule(run, now).iter().map(|step| step.expected.1).max()).unwrap_or(now)
 }
 
-/// True for the fence that follows a failover. It waits for the lost region for as long as that takes, which is no
+/// True for the fence or the stop that follows a failover. It waits for the lost region for as long as that takes, which is no
 /// progress to watch and no fault.
 pub(in crate::console::live) fn is_clean_up(run: &RunView) -> bool {
-    let procedure = Generated::of_run(&run.scenario, &run.plan).map(|generated| generated.procedure);
-    matches!(procedure, Some(Procedure::Fence { .. })) && !is_stopped(run) && run.paused_by.is_none()
+    is_for_former_region(run) && !is_stopped(run) && run.paused_by.is_none()
 }
