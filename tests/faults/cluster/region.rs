@@ -57,8 +57,9 @@ async fn successor_finishes_twenty_runs_of_frozen_leader() -> Result<()> {
     ensure!(cluster.wait_for_leader().await? == new, "it does not take the lead back");
 
     let journal = cluster.check_journals_agree().await?;
-    let started = journal.iter().filter(|record| matches!(record.entry, JournalEntry::RunStarted { .. })).count();
-    ensure!(started == SERVICES + 1, "{started} runs were begun");
+    let started: Vec<_> =
+        journal.iter().filter(|record| matches!(record.entry, JournalEntry::RunStarted { .. })).collect();
+    ensure!(started.len() == SERVICES + 1, "{} runs were begun, the last: {:?}", started.len(), started.last());
     epochs(&journal)?;
     cluster.regions.check_traffic(1).await
 }

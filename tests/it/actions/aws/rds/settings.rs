@@ -68,12 +68,13 @@ async fn rejoin_passes_settings_to_the_replica_and_safeguards_to_the_primary() -
     });
     assert_eq!(json!(of_primary.params), safeguards);
     let follow_up = &step.verify_with_outputs().await?.1["follow_up"];
-    ensure!(follow_up.ends_with(&format!("need `iam:PassRole`: {ROLE}-Lambda for Lambda")), "{follow_up}");
+    ensure!(follow_up.contains(&format!("need `iam:PassRole`: {ROLE}-Lambda for Lambda")), "{follow_up}");
     ensure!(
         follow_up.contains("differs from the former one in: ") && follow_up.contains("class, storage type"),
         "{follow_up}"
     );
     ensure!(follow_up.contains("still the target of the RDS Proxy pool"), "{follow_up}");
+    ensure!(follow_up.contains("terraform state list -id=db-") && follow_up.ends_with("-refresh-only`"), "{follow_up}");
 
     let retired = step.verify().await?.split(' ').find(|word| word.contains("retired")).context("a name")?.to_owned();
     let target = [("DBProxyName", "pool"), ("DBInstanceIdentifiers.member.1", retired.as_str())];
