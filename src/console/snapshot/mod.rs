@@ -15,6 +15,7 @@ use crate::api::Handle;
 use crate::sync::lock;
 use kernel::model::{IncidentId, RunId};
 use kernel::report::matrix::EvidenceView;
+use kernel::report::part_names::is_for_former_region;
 use kernel::report::view::{ChoiceView, EventView, IncidentView, Page, RunView, ServiceClaims, StatusView};
 
 const CACHE_TTL: Duration = Duration::from_millis(900);
@@ -84,7 +85,8 @@ impl<T> CostlyView<T> {
     async fn get(&self, status: &StatusView, ttl: Duration, fetch: impl Future<Output = Option<T>>) -> Option<Arc<T>> {
         let refresh = async {
             let mut cached = self.0.lock().await;
-            let is_quiet = status.runs.is_empty() && status.requests.is_empty();
+            // A clean-up lasts as long as the region is lost, and what was true before the failover is not any more.
+            let is_quiet = status.runs.iter().all(is_for_former_region) && status.requests.is_empty();
             let ttl = ttl * (1 + status.scenarios.len() / 1000) as u32;
             if is_quiet && cached.requested.is_none_or(|at| at.elapsed() > ttl) {
                 // Set first, so that a request that times out is not repeated at once.
