@@ -154,7 +154,11 @@ async fn valkey_hands_over_without_a_copy_and_the_probe_shows_who_is_announced()
     })
     .await?;
     assert!(group.servers[1][0].reports("sync_full:0").await?);
-    assert!(announcement(1).await.is_some_and(|second| second.epoch > first.epoch));
-    assert_eq!(announcement(0).await, None);
-    Ok(())
+    // A sentinel forgets the master's run ID when a failover ends, and learns it again from the next `INFO`.
+    eventually(WAIT_TIMEOUT, "only the new master to be announced", async || {
+        ensure!(announcement(1).await.is_some_and(|second| second.epoch > first.epoch));
+        ensure!(announcement(0).await.is_none());
+        Ok(())
+    })
+    .await
 }
