@@ -51,6 +51,8 @@ pub struct DaemonCluster {
     env: Vec<(Option<usize>, String, String)>,
     /// Set if each daemon runs in its own network namespace.
     netns: Option<NamespacedNetwork>,
+    /// It applies from the next `configure`.
+    pub lease_ttl: Duration,
 }
 
 impl DaemonCluster {
@@ -82,7 +84,18 @@ impl DaemonCluster {
         }
         regions.start_clients();
         let (members, env) = ([None, None, None], Vec::new());
-        let mut this = Self { members, regions, etcd, certificates, etcd_proxies, peer_proxies, ports, env, netns };
+        let mut this = Self {
+            members,
+            regions,
+            etcd,
+            certificates,
+            etcd_proxies,
+            peer_proxies,
+            ports,
+            env,
+            netns,
+            lease_ttl: LEASE_TTL,
+        };
         this.configure(&[])?;
         this.open_gateways().await?;
         Ok(this)
@@ -140,7 +153,7 @@ impl DaemonCluster {
         text.push_str(&format!(
             "\n[quorum]\nvantages = 2\n[etcd]\nttl = \"{}s\"\n[vantage_tls]\nca_file = \"{dir}/ca.pem\"\n\
              certificate_file = \"{dir}/none.pem\"\nkey_file = \"{dir}/none.key\"\n{}",
-            LEASE_TTL.as_secs(),
+            self.lease_ttl.as_secs(),
             members.join("")
         ));
         std::fs::write(self.dir().join("failoverd.toml"), text).context("writing the configuration")

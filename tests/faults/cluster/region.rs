@@ -1,5 +1,7 @@
 //! A region with twenty services fails, and the leader freezes while all their runs are active.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use kernel::model::{JournalEntry, RunResult};
 use rustix::process::Signal;
@@ -34,6 +36,9 @@ fn declare(Layout { health, zone, .. }: &Layout) -> String {
 async fn successor_finishes_twenty_runs_of_frozen_leader() -> Result<()> {
     let regions = Regions::start(Box::new(RedisPair::start().await?), (0..SERVICES).map(record).collect()).await?;
     let mut cluster = DaemonCluster::prepare(regions, Etcd::start(3).await?, None).await?;
+    // A leader stands down if etcd is silent for half of its lease. With twenty runs on a busy machine, that happens to
+    // the short lease of the other tests, and this one is about a single change of leader.
+    cluster.lease_ttl = Duration::from_secs(15);
     cluster.configure(&[("[notify.chat]", (declare(&cluster.regions.layout) + "[notify.chat]").leak())])?;
     let old = cluster.start().await?;
     cluster.lose_region().await?;
