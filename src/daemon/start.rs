@@ -10,10 +10,11 @@ use tokio_util::sync::CancellationToken;
 use super::clock::Clock;
 use super::cluster::join::{Backend, open_backend};
 use super::cluster::member::ClusterMember;
+use super::delivery::alert_source::AlertSource;
 use super::delivery::audit_anchors::AnchorSchedule;
 use super::delivery::fatal_alert::FatalAlert;
 use super::delivery::notices::NoticeDispatcher;
-use super::delivery::open_alerts::{OpenAlerts, cluster_name};
+use super::delivery::open_alerts::OpenAlerts;
 use super::delivery::receivers::build_routes;
 use super::delivery::report_upload::ReportSource;
 use super::delivery::route::Route;
@@ -250,7 +251,7 @@ async fn set_up(
             routes,
             &metrics,
         ),
-        alerts: OpenAlerts::new(cluster_name(file)),
+        alerts: OpenAlerts::new(AlertSource::open(file, &state_file, replayed.last)),
         metrics,
         systemd,
     };

@@ -2,6 +2,7 @@
 
 pub(super) mod address_book;
 pub(super) mod alert_copies;
+pub(super) mod alert_source;
 pub(super) mod audit_anchors;
 pub(super) mod digest;
 mod fallback;

@@ -9,15 +9,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::alert_source::AlertSource;
 use super::notices::{NoticeDispatcher, resolution};
 use super::route::{ReceiverKind, Route};
-use crate::config::raw::{File, StateAddress};
 use kernel::model::{
     Alert, AlertCause, AlertKey, AlertLabels, AlertStatus, Importance, IncidentId, MonoTime, Notice, Now,
 };
 use kernel::notify::alerts::EVENT_ALERT_TTL;
 use kernel::{Engine, Membership};
-use providers::notify::UNIQUE_SOURCE_MARK;
 use providers::sdk::traits::AddressedNotice;
 
 /// Time for which an informational alert stays open if its cause has no end to observe.
@@ -49,25 +48,16 @@ struct Tracked {
 
 /// The alerts that have been opened and not resolved.
 pub(crate) struct OpenAlerts {
-    /// See [`AlertLabels::cluster`].
-    cluster: Option<String>,
+    source: AlertSource,
     tracked: BTreeMap<AlertKey, Tracked>,
     /// True if receivers may lack open alerts.
     needs_sync: bool,
     next_evaluation: MonoTime,
 }
 
-/// Returns the name that the members of a cluster share, or `None` for a single daemon.
-pub(crate) fn cluster_name(file: &File) -> Option<String> {
-    let StateAddress::Etcd { prefix, .. } = StateAddress::parse(&file.daemon.state)? else { return None };
-    // Clusters on separate stores often have the same prefix.
-    let first_member = file.members.keys().min().map(String::as_str);
-    Some(format!("cluster-{}", first_member.unwrap_or(prefix.trim_matches('/'))))
-}
-
 impl OpenAlerts {
-    pub(crate) fn new(cluster: Option<String>) -> Self {
-        Self { cluster, tracked: BTreeMap::new(), needs_sync: true, next_evaluation: MonoTime::ZERO }
+    pub(crate) fn new(source: AlertSource) -> Self {
+        Self { source, tracked: BTreeMap::new(), needs_sync: true, next_evaluation: MonoTime::ZERO }
     }
 
     /// Reads from the outbox where alerts are open. Call it at the start, and when the receivers have changed.
@@ -142,8 +132,7 @@ impl OpenAlerts {
                     self.tracked.remove(&alert.key);
                 }
                 let opening = Notice { importance: Importance::Page, ..addressed.notice.clone() };
-                // This release tracks all that it opens, and earlier ones had no unique source.
-                let cluster = self.cluster.clone().filter(|_| !alert.key.cause.is_local());
+                let cluster = self.source.of_untracked(engine, &alert.key);
                 labels.unwrap_or_else(|| AlertLabels { cluster, ..self.labels(engine, &alert.key, Some(&opening)) })
             }
         });
@@ -332,20 +321,8 @@ impl OpenAlerts {
         let of_notice = || notice.map(|notice| (notice.scenario.clone(), notice.severity.clone()));
         let (scenario, severity) = of_key.or_else(of_notice).unwrap_or_default();
         let pages = notice.is_none_or(|notice| notice.importance == Importance::Page);
-        let cluster =
-            if key.cause.is_local() { None } else { self.cluster.clone().or_else(|| unique_source(engine, key)) };
-        AlertLabels { cluster, scenario, severity, pages }
+        AlertLabels { cluster: self.source.of_new(engine, key), scenario, severity, pages }
     }
-}
-
-/// Returns the source of an alert that is named after an incident or a run. A daemon that has lost its state numbers
-/// them from 1 again, and a pager would add the new page to an old alert that is acknowledged.
-fn unique_source(engine: &Engine, key: &AlertKey) -> Option<String> {
-    // Customers should see one incident for an outage that lasts.
-    let id = Some(key.owner()).filter(|_| key.cause != AlertCause::Outage)?;
-    let opened = engine.ledger().incidents.get(&id.into()).map(|incident| incident.opened);
-    let since = opened.or_else(|| Some(engine.ledger().runs.get(&id.into())?.started))?;
-    Some(format!("{}{UNIQUE_SOURCE_MARK}{}", engine.settings().name, since.0 / 1000))
 }
 
 impl Tracked {

@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::*;
 use crate::config::{LoadOptions, load};
+use crate::daemon::delivery::alert_source::AlertSource;
 use crate::daemon::delivery::open_alerts::OpenAlerts;
 use crate::daemon::delivery::route::ReceiverKind;
 use crate::store::SqliteState;
@@ -196,6 +197,10 @@ struct Daemon {
     _store: Box<dyn std::any::Any>,
 }
 
+fn alerts_of_member(upgraded_at: WallTime) -> OpenAlerts {
+    OpenAlerts::new(AlertSource::Cluster { name: "cluster-a".into(), upgraded_at })
+}
+
 impl Daemon {
     fn new(settings: &Settings, routes: Vec<Route>, is_follower: bool) -> Self {
         // A memory file system, if there is one, spares thousands of syncs.
@@ -205,7 +210,7 @@ impl Daemon {
         let outbox = Arc::new(Mutex::new(outbox));
         let mut daemon = Self {
             engine: Engine::from_records(settings.clone(), &[], now).unwrap(),
-            alerts: OpenAlerts::new(Some("cluster-a".into())),
+            alerts: alerts_of_member(WallTime(0)),
             notices: NoticeDispatcher::with_timing(
                 outbox,
                 AlertCopies::beside(&dir.path().join("socket")),
@@ -236,7 +241,7 @@ impl Daemon {
     /// Loses everything but the journal and the outbox.
     fn restart(&mut self) {
         self.engine = Engine::from_records(self.engine.settings().clone(), &self.records, self.now).unwrap();
-        self.alerts = OpenAlerts::new(Some("cluster-a".into()));
+        self.alerts = alerts_of_member(WallTime(0));
         self.reload(self.notices.routes().to_vec());
         self.begin();
     }
@@ -486,4 +491,24 @@ async fn storm_of_one_cause_shares_an_alert() {
     daemon.health.clear();
     daemon.run_for(10);
     daemon.converge(&[&pager], &BTreeSet::new(), "over").await;
+}
+
+#[tokio::test]
+async fn cluster_that_has_lost_its_state_repeats_no_key_and_an_upgrade_changes_none() {
+    let first_alert = async |healthy_seconds, upgraded_at| {
+        let pager = Receiver::new(0);
+        let mut daemon = Daemon::new(&settings(1), vec![pager.route("pager", ReceiverKind::Pager)], false);
+        daemon.alerts = alerts_of_member(upgraded_at);
+        daemon.run_for(healthy_seconds);
+        daemon.set(0, Health::Down);
+        daemon.run_for(30);
+        daemon.converge(&[&pager], &daemon.expected_alerts(), "down").await;
+        let alert = lock(&pager.0).received[0].alert();
+        (alert.key, alert.labels.unwrap().cluster.unwrap())
+    };
+    let (key, source) = first_alert(1, WallTime(0)).await;
+    let (repeated_key, later_source) = first_alert(9, WallTime(0)).await;
+    assert_eq!(key, repeated_key);
+    assert_ne!(source, later_source);
+    assert_eq!(first_alert(1, WallTime(1_800_000_000_000)).await, (key, "cluster-a".to_owned()));
 }

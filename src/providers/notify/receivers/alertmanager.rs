@@ -107,8 +107,11 @@ impl Alertmanager {
         label(if alert.key.cause == Cause::Incident { "incident" } else { "failoverd_alert" }, &alert.key.to_string());
         // Routes and silences match the plain name.
         let source = alert_source(&self.daemon, &alert);
-        let is_own = source.strip_prefix(self.daemon.as_str()).is_some_and(|rest| rest.starts_with(UNIQUE_SOURCE_MARK));
-        label("daemon", if is_own { self.daemon.as_str() } else { source });
+        let name = match source.rsplit_once(UNIQUE_SOURCE_MARK) {
+            Some((name, _)) if source != self.daemon => name,
+            _ => source,
+        };
+        label("daemon", name);
         let AlertLabels { scenario, severity, pages, .. } = alert.labels.clone().unwrap_or_else(|| AlertLabels {
             cluster: None,
             scenario: notice.scenario.clone(),
