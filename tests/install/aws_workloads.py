@@ -80,7 +80,7 @@ try:
     # A deploy applies the sizes from before the move.
     boto3.client("autoscaling", WEST).update_auto_scaling_group(AutoScalingGroupName="web", MinSize=0, DesiredCapacity=1)
     set_tasks(EAST, "mail", 2)
-    remedies = [f"--region {WEST} --auto-scaling-group-name web --desired-capacity 3", "--service mail --desired-count 0"]
+    remedies = [f"--region {WEST} --auto-scaling-group-name web --desired-capacity 3`", "--service mail --desired-count 0"]
     until(lambda: check_findings("it is set back to the size of a standby", "it runs in a standby", *remedies))
     has(sizes(WEST), "web=1")
 finally:

@@ -12,10 +12,10 @@ use crate::sdk::readiness::workload::{Activity, Sides, WorkloadCheck, WorkloadRo
 use crate::sdk::readiness::{COMPARED, acceptable_finding};
 use model::{Aspect, Finding};
 
-/// What decides the size of a workload.
+/// What decides the size of a workload, and the most that it may choose.
 #[derive(Clone, Copy)]
 pub(super) enum Sizer {
-    Person,
+    Person { max: i32 },
     Autoscaler { max: i32 },
 }
 
@@ -74,7 +74,7 @@ pub(super) async fn check<W: Workload>(
     let Some(expected) = expected.filter(|expected| size < *expected) else { return check };
     let Ok(sizer) = active.fetch_sizer(clients, deadline).await else { return check };
     let most = match sizer {
-        Sizer::Person => size,
+        Sizer::Person { .. } => size,
         Sizer::Autoscaler { max } => max,
     };
     if size == 0 {

@@ -84,18 +84,22 @@ impl sizes::Workload for AutoscalingSetDesired {
             // The next scheduled action may raise the maximum too.
             return Ok(Sizer::Autoscaler { max: i32::MAX });
         }
-        if !has_policy(clients, &self.region, &self.group, deadline).await? {
-            return Ok(Sizer::Person);
-        }
-        Ok(Sizer::Autoscaler { max: group.fetch_group(deadline).await?.max_size().unwrap_or(i32::MAX) })
+        let max = group.fetch_group(deadline).await?.max_size().unwrap_or(i32::MAX);
+        let has_policy = has_policy(clients, &self.region, &self.group, deadline).await?;
+        Ok(if has_policy { Sizer::Autoscaler { max } } else { Sizer::Person { max } })
     }
 
-    fn command(&self, size: i32, _sizer: Sizer) -> String {
+    fn command(&self, size: i32, sizer: Sizer) -> String {
         let Self { region, group, .. } = self;
-        let limits = if size == 0 { "--min-size 0 --max-size 0".to_owned() } else { format!("--max-size {size}") };
+        let (Sizer::Person { max } | Sizer::Autoscaler { max }) = sizer;
+        let limits = match size {
+            0 => " --min-size 0 --max-size 0".to_owned(),
+            _ if max < size => format!(" --max-size {size}"),
+            _ => String::new(),
+        };
         format!(
             "aws autoscaling update-auto-scaling-group --region {region} --auto-scaling-group-name {group} \
-             --desired-capacity {size} {limits}"
+             --desired-capacity {size}{limits}"
         )
     }
 }

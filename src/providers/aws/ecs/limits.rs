@@ -82,13 +82,16 @@ impl sizes::Workload for EcsUpdateService {
     async fn fetch_sizer(&self, clients: &Arc<Clients>, deadline: Instant) -> Result<Sizer, Failure> {
         let target =
             ScalableTarget(UpdateService { params: self.clone(), desired: None, clients: Arc::clone(clients) });
-        Ok(target.find(deadline).await?.map_or(Sizer::Person, |state| Sizer::Autoscaler { max: state.bounds.max }))
+        Ok(target
+            .find(deadline)
+            .await?
+            .map_or(Sizer::Person { max: i32::MAX }, |state| Sizer::Autoscaler { max: state.bounds.max }))
     }
 
     fn command(&self, size: i32, sizer: Sizer) -> String {
         let (region, (cluster, service)) = (&self.region, self.names());
         match sizer {
-            Sizer::Person => format!(
+            Sizer::Person { .. } => format!(
                 "aws ecs update-service --region {region} --cluster {cluster} --service {service} --desired-count {size}"
             ),
             Sizer::Autoscaler { .. } => format!(
