@@ -538,7 +538,8 @@ fn every_example_yields_valid_policies_and_manifests() {
     for file in examples {
         let permissions = load_permissions(&file);
         let (policies, clusters) = (policies(&permissions), clusters(&permissions, &subject));
-        let source = std::fs::read_to_string(&file).expect("it is there");
+        let files = crate::config::load::source_files(&file).into_iter();
+        let source: String = files.map(|file| std::fs::read_to_string(file).expect("it is there")).collect();
         let mentions = |needles: &[&str]| {
             source
                 .lines()

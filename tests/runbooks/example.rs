@@ -13,8 +13,8 @@ pub struct Example {
     pub loaded: Loaded,
     /// The output of `failoverd expand`: no templates or lists, but `run_plan` is not inlined yet.
     expanded: Value,
-    /// The main file as it is written.
-    written: Value,
+    /// Its files as they are written, the one that overrides the other first.
+    written: Vec<Value>,
 }
 
 /// Returns the folder of a shipped example.
@@ -32,7 +32,8 @@ impl Example {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let parse = |text: &str| toml::from_str::<Value>(text).expect("TOML");
         let expanded = parse(&String::from_utf8_lossy(&output.stdout));
-        let written = parse(&std::fs::read_to_string(&file).expect("it was loaded"));
+        let texts = [dir.join("conf.d/runbook.toml"), file].map(std::fs::read_to_string);
+        let written = texts.iter().flatten().map(|text| parse(text)).collect();
         Self { dir, loaded, expanded, written }
     }
 
@@ -49,7 +50,7 @@ impl Example {
         let pointer = format!("/{}", key.replace('.', "/"));
         let find = |tree: &Value| tree.pointer(&pointer).filter(|value| !value.is_null()).cloned();
         let with_defaults = || find(&serde_json::to_value(&self.loaded.file).expect("JSON"));
-        find(&self.expanded).or_else(|| find(&self.written)).or_else(with_defaults)
+        find(&self.expanded).or_else(|| self.written.iter().find_map(find)).or_else(with_defaults)
     }
 
     /// Returns the plan itself and each plan that includes it, with the prefix that its steps have there.

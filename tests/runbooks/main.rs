@@ -27,6 +27,13 @@ fn check_files(name: &str) {
     assert!(problems.is_empty(), "{name}:\n{}", problems.join("\n"));
 }
 
+fn check_main_file(name: &str) {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::copy(example_dir(name).join("failoverd.toml"), dir.path().join("failoverd.toml")).unwrap();
+    let scenarios = Example::load(dir.path().to_owned()).loaded.settings.scenarios;
+    assert!(scenarios.iter().any(|scenario| scenario.plan.is_some()), "{name}/failoverd.toml alone recovers nothing");
+}
+
 macro_rules! examples {
     ($($name:ident: $folder:literal)+) => { $(
         mod $name {
@@ -38,6 +45,11 @@ macro_rules! examples {
             #[test]
             fn files_are_short_and_used() {
                 crate::check_files($folder);
+            }
+
+            #[test]
+            fn main_file_works_alone() {
+                crate::check_main_file($folder);
             }
 
             #[test]

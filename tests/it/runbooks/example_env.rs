@@ -30,9 +30,13 @@ const TIMEOUT: Duration = Duration::from_secs(100);
 /// The directories in which the examples keep their secrets and state.
 const EXAMPLE_DIRS: [&str; 2] = ["/etc/failoverd/", "/var/lib/failoverd/"];
 
+/// The files of an example that are played. Staging is left out.
+const FILES: [&str; 2] = ["failoverd.toml", "conf.d/runbook.toml"];
+
 /// An example, its files, and the daemon that runs it.
 pub struct ExampleEnv {
-    text: String,
+    /// The text of each of `FILES`.
+    texts: Vec<String>,
     env: Vec<(String, String)>,
     is_fast: bool,
     anchor: Option<TcpSink>,
@@ -84,19 +88,20 @@ pub struct FinishedRun {
 impl ExampleEnv {
     /// Loads the example in `config/examples/NAME`.
     pub fn load(name: &str) -> Result<Self> {
-        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("config/examples").join(name).join("failoverd.toml");
-        let text = std::fs::read_to_string(&file).with_context(|| file.display().to_string())?;
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("config/examples").join(name);
+        let read = |file| std::fs::read_to_string(folder.join(file)).with_context(|| format!("{name}/{file}"));
+        let texts = FILES.into_iter().map(read).collect::<Result<_>>()?;
         let dir = scratch_dir("stage")?;
         for example_dir in EXAMPLE_DIRS {
             std::fs::create_dir_all(relocate(dir.path(), example_dir))?;
         }
-        Ok(Self { text, env: Vec::new(), is_fast: false, anchor: None, last_run: None, dir })
+        Ok(Self { texts, env: Vec::new(), is_fast: false, anchor: None, last_run: None, dir })
     }
 
     /// Replaces every occurrence of `from`. Fails if there is none.
     pub fn replace(&mut self, from: &str, to: &str) -> Result<()> {
-        ensure!(self.text.contains(from), "{from:?} is not in the example");
-        self.text = self.text.replace(from, to);
+        ensure!(self.texts.iter().any(|text| text.contains(from)), "{from:?} is not in the example");
+        self.texts.iter_mut().for_each(|text| *text = text.replace(from, to));
         Ok(())
     }
 
@@ -108,7 +113,7 @@ impl ExampleEnv {
 
     /// Writes a file that the example reads at `path`, relocated into this environment's directory.
     pub fn write_file(&self, path: &str, contents: &str) -> Result<PathBuf> {
-        ensure!(self.text.contains(path), "{path:?} is not in the example");
+        ensure!(self.texts.iter().any(|text| text.contains(path)), "{path:?} is not in the example");
         let local_path = self.path(path);
         std::fs::create_dir_all(local_path.parent().context("it is in a folder")?)?;
         std::fs::write(&local_path, contents).with_context(|| local_path.display().to_string())?;
@@ -154,23 +159,25 @@ impl ExampleEnv {
     pub async fn write_config(&mut self) -> Result<()> {
         for example_dir in EXAMPLE_DIRS {
             let local_dir = relocate(self.dir.path(), example_dir).display().to_string();
-            self.text = self.text.replace(example_dir, &local_dir);
+            self.texts.iter_mut().for_each(|text| *text = text.replace(example_dir, &local_dir));
         }
-        let tree: toml::Table = self.text.parse()?;
+        let trees: Vec<toml::Table> = self.texts.iter().map(|text| text.parse()).collect::<Result<_, _>>()?;
         let mut external = Vec::new();
-        for (name, value) in &tree {
+        for (name, value) in trees.iter().flatten() {
             // Anchors are replaced with a local listener below.
             if name != "anchors" {
                 collect_external_addresses(name, value, &mut external);
             }
         }
         ensure!(external.is_empty(), "the example still points outside: {external:#?}");
-        std::fs::write(self.config(), &self.text)?;
+        let parts = self.dir.path().join("conf.d");
+        std::fs::create_dir_all(&parts)?;
+        for (file, text) in FILES.iter().zip(&self.texts) {
+            std::fs::write(self.dir.path().join(file), text)?;
+        }
         // The overlay addresses steps by name, and `expand` shows the names of generated tables and of steps in lists.
         let expanded: toml::Table = self.run_ok(&["expand"]).await?.parse()?;
         let overlay = self.overlay(&expanded).await?;
-        let parts = self.dir.path().join("conf.d");
-        std::fs::create_dir_all(&parts)?;
         std::fs::write(parts.join("stage.toml"), overlay)?;
         self.run_ok(&["check"]).await.map(drop)
     }
