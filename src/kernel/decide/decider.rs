@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use rustc_hash::FxHashMap;
+
 use crate::decide::approval::pending::DueRequest;
 use crate::decide::placement::decided::DecidedUnits;
 use crate::decide::state::ScenarioState;
@@ -30,7 +32,7 @@ pub(crate) struct Decider {
     /// Cached hashes of the configured plans. Every decision needs one, and hashing is expensive.
     pub(crate) plan_hashes: HashMap<PlanName, PlanHash>,
     /// The index of each scenario in the settings.
-    scenario_indexes: HashMap<ScenarioName, ScenarioIndex>,
+    scenario_indexes: FxHashMap<ScenarioName, ScenarioIndex>,
     services: ServiceIndex,
     /// The position of each severity's first scenario.
     severity_ranks: HashMap<Severity, usize>,
@@ -48,7 +50,7 @@ pub(crate) struct Decider {
     /// The approval requests to send, by event and severity. Empty between evaluations.
     pub(super) due_requests: BTreeMap<(IncidentId, Severity), DueRequest>,
     /// The scenarios with `from` and `to` of each service.
-    directions: HashMap<ServiceName, Vec<ScenarioIndex>>,
+    directions: FxHashMap<ServiceName, Vec<ScenarioIndex>>,
     parts: Parts,
     units: Units,
     pub(super) decided: RefCell<DecidedUnits>,
@@ -244,15 +246,15 @@ fn rank_severities(settings: &Settings) -> HashMap<Severity, usize> {
     ranks
 }
 
-fn index_directions(settings: &Settings) -> HashMap<ServiceName, Vec<ScenarioIndex>> {
-    let mut directions = HashMap::<_, Vec<_>>::new();
+fn index_directions(settings: &Settings) -> FxHashMap<ServiceName, Vec<ScenarioIndex>> {
+    let mut directions = FxHashMap::<_, Vec<_>>::default();
     for (index, scenario) in ScenarioIndex::enumerate(&settings.scenarios).filter(|(_, s)| s.regions.is_some()) {
         directions.entry(scenario.service.clone()).or_default().push(index);
     }
     directions
 }
 
-fn index_scenarios(settings: &Settings) -> HashMap<ScenarioName, ScenarioIndex> {
+fn index_scenarios(settings: &Settings) -> FxHashMap<ScenarioName, ScenarioIndex> {
     ScenarioIndex::enumerate(&settings.scenarios).map(|(index, scenario)| (scenario.name.clone(), index)).collect()
 }
 

@@ -5,6 +5,8 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use rustc_hash::FxHashMap;
+
 use crate::detect::detector::{Detector, Pace};
 use crate::detect::replication::setback::SetbackKind;
 use crate::detect::settings_ref::SettingsRef;
@@ -28,7 +30,7 @@ fn group_by_region(settings: &Settings) -> ProbesByRegion {
 }
 
 /// Lists the standbys of each primary, by probe index.
-fn group_standbys(settings: &Settings, index: &HashMap<ProbeName, usize>) -> HashMap<usize, BTreeSet<usize>> {
+fn group_standbys(settings: &Settings, index: &FxHashMap<ProbeName, usize>) -> HashMap<usize, BTreeSet<usize>> {
     let mut standbys: HashMap<usize, BTreeSet<usize>> = HashMap::new();
     for pair in settings.scenarios.iter().flat_map(|scenario| &scenario.replication) {
         let primary = pair.primary.as_ref().and_then(|primary| index.get(primary));
@@ -44,7 +46,7 @@ fn group_standbys(settings: &Settings, index: &HashMap<ProbeName, usize>) -> Has
 pub(crate) struct Monitor {
     pub(super) settings: Arc<Settings>,
     /// The index of each probe in the settings.
-    pub(super) index: HashMap<ProbeName, usize>,
+    pub(super) index: FxHashMap<ProbeName, usize>,
     pub(super) detectors: Vec<Detector>,
     pub(super) peers: Vec<Vec<PeerVote>>,
     pub(super) probes_by_region: ProbesByRegion,
@@ -95,7 +97,7 @@ impl Monitor {
     pub(crate) fn new(settings: Arc<Settings>, started: Now) -> Self {
         let mut monitor = Self {
             settings: Arc::clone(&settings),
-            index: HashMap::new(),
+            index: FxHashMap::default(),
             detectors: Vec::new(),
             peers: Vec::new(),
             probes_by_region: ProbesByRegion::new(),

@@ -3,7 +3,9 @@
 //! A declared service generates them beside its plans: the step `route-LABEL` or `start-LABEL` has the probe
 //! `SERVICE-LABEL-REGION` in each region.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
+
+use rustc_hash::FxHashMap;
 
 use crate::model::{
     AdjustmentKind, EffectKind, Placement, Plan, ProbeName, RegionName, ScenarioSettings, ServiceName, Settings, Step,
@@ -19,7 +21,7 @@ pub const RECORD_SUFFIX: &str = "-record";
 /// The watched parts of all services with `regions`.
 #[derive(Debug, Default)]
 #[doc(hidden)]
-pub struct Parts(HashMap<ServiceName, ServiceParts>);
+pub struct Parts(FxHashMap<ServiceName, ServiceParts>);
 
 #[derive(Debug, Default)]
 pub(crate) struct ServiceParts {
@@ -66,7 +68,7 @@ pub(crate) enum AsStandby {
 
 impl Parts {
     pub fn new(settings: &Settings) -> Self {
-        let mut services = HashMap::new();
+        let mut services = FxHashMap::default();
         for scenario in &settings.scenarios {
             let placement = settings.service(&scenario.service).and_then(|service| service.placement.as_deref());
             let Some((pair, placement)) = scenario.regions.as_ref().zip(placement) else { continue };

@@ -1,12 +1,12 @@
 //! Finds the settings and the scenarios of one service among thousands.
 
-use std::collections::HashMap;
+use rustc_hash::FxHashMap;
 
 use crate::model::{ScenarioSettings, ServiceName, ServiceSettings, Settings};
 
 /// Positions in the settings from which it was built, by service.
 #[derive(Debug)]
-pub(crate) struct ServiceIndex(HashMap<ServiceName, Positions>);
+pub(crate) struct ServiceIndex(FxHashMap<ServiceName, Positions>);
 
 #[derive(Debug, Default)]
 struct Positions {
@@ -16,7 +16,7 @@ struct Positions {
 
 impl ServiceIndex {
     pub(crate) fn new(settings: &Settings) -> Self {
-        let mut index = HashMap::<_, Positions>::new();
+        let mut index = FxHashMap::<_, Positions>::default();
         for (position, service) in settings.services.iter().enumerate() {
             index.entry(service.name.clone()).or_default().service = Some(position);
         }

@@ -1,6 +1,8 @@
 //! Finds the services that share a database or a traffic record, and so can only move together.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
+
+use rustc_hash::FxHashMap;
 
 use crate::model::execution::touch::Touch;
 use crate::model::{ActionSpec, EffectKind, OnNoAnswer, Parameter, RegionName, ServiceName, Settings};
@@ -12,7 +14,7 @@ use crate::plan::moves::moves;
 #[doc(hidden)]
 pub struct Units {
     groups: Vec<Vec<ServiceName>>,
-    members: HashMap<ServiceName, Member>,
+    members: FxHashMap<ServiceName, Member>,
     /// Both are sorted.
     regions: Vec<RegionName>,
     servers: Vec<Touch>,

@@ -83,15 +83,18 @@ fn collect(value: &Value, pointer: String, references: &mut Vec<(String, Referen
         references.push((pointer, reference));
         return;
     }
+    // Most values are plain, and to build their pointers would be most of the work.
+    let is_nested = |value: &Value| value.is_object() || value.is_array();
     match value {
         Value::Object(table) => {
-            table.iter().for_each(|(key, value)| collect(value, child_pointer(&pointer, key), references))
+            for (key, value) in table.iter().filter(|(_, value)| is_nested(value)) {
+                collect(value, child_pointer(&pointer, key), references);
+            }
         }
         Value::Array(items) => {
-            items
-                .iter()
-                .enumerate()
-                .for_each(|(index, value)| collect(value, format!("{pointer}/{index}"), references));
+            for (index, value) in items.iter().enumerate().filter(|(_, value)| is_nested(value)) {
+                collect(value, format!("{pointer}/{index}"), references);
+            }
         }
         _ => {}
     }
