@@ -194,5 +194,6 @@ fn incident_opened(incident: &IncidentId, at: i64) -> JournalEntry {
             slo: None,
         }),
         declared: None,
+        replaces: None,
     }
 }

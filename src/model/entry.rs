@@ -80,6 +80,9 @@ pub enum JournalEntry {
         /// The declaration, if an operator opened the incident rather than a condition.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         declared: Option<Declaration>,
+        /// The incident that was just closed because a further part has failed. For customers, its outage goes on.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        replaces: Option<IncidentId>,
     },
     /// The outage has spread beyond its recorded extent.
     ExtentSeen {

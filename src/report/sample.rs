@@ -126,6 +126,7 @@ fn entries(cause: &str) -> Vec<(i64, JournalEntry)> {
                     alert: None,
                 }),
                 declared: None,
+                replaces: None,
             },
         ),
         (6_000, decided(PolicyDecision::Hold(hold), None)),

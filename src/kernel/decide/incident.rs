@@ -13,6 +13,7 @@ use crate::decide::replication::evidence::record_replication;
 use crate::decide::replication::loss::record_loss;
 use crate::decide::replication::two_primaries::notify_two_primaries;
 use crate::journal::queries::{has_active_run, shares_event};
+use crate::journal::state::incident::Incident;
 use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::ScenarioIndex;
@@ -25,7 +26,7 @@ use crate::notify::duties::assign_duties;
 use crate::notify::public_status::close_public;
 use crate::wording::drills::DrillInterruption;
 use crate::wording::endings::Closure;
-use crate::wording::{DaemonFact, Headline, OutageFact};
+use crate::wording::{DaemonFact, OutageFact};
 
 /// Opens an incident if the condition is met. Returns the scenario's open incident unless it is ready to be closed.
 pub(crate) fn track_incident(
@@ -37,15 +38,15 @@ pub(crate) fn track_incident(
 ) -> Option<IncidentId> {
     if truth == Truth::True {
         close_after_failback(cx, now, index, scenario);
-        close_for_lost_database(cx, now, index, scenario);
-        open_incident(cx, now, index, scenario);
+        replace_for_lost_database(cx, now, index, scenario);
+        open_incident(cx, now, index, scenario, None);
     }
     let incident = cx.journal.ledger().open_incident(&scenario.name)?;
     (truth != Truth::False || has_active_run(cx.journal.ledger(), incident)).then(|| incident.id.clone())
 }
 
-/// Closes an incident that was only kept open for a relapse, if a database fails instead. That outage has its own RTO.
-fn close_for_lost_database(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, scenario: &ScenarioSettings) {
+/// Replaces an incident that was only kept open for a relapse, if a database fails instead. That outage has its own RTO.
+fn replace_for_lost_database(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, scenario: &ScenarioSettings) {
     let Some(incident) = cx.journal.ledger().open_incident(&scenario.name) else { return };
     let has_recovered = cx.decider.state(index).downtime.last_recovery() > Some(now.mono_of(incident.opened));
     let is_untouched = incident.run.is_none() && incident.asked.is_none() && incident.answered.is_none();
@@ -62,7 +63,8 @@ fn close_for_lost_database(cx: &mut DecideContext<'_>, now: Now, index: Scenario
     let faults: Vec<_> =
         scenario.replication.iter().filter_map(|pair| pair.primary.clone()).filter(is_new_fault).collect();
     if !faults.is_empty() {
-        close_as_replaced(cx, now, index, scenario, &Closure::NewFaults(&faults));
+        let replaced = close_as_replaced(cx, now, index, scenario, &Closure::NewFaults(&faults));
+        open_incident(cx, now, index, scenario, replaced);
     }
 }
 
@@ -106,7 +108,13 @@ pub(crate) fn record_evidence(
     notify_two_primaries(cx, now, index, scenario)
 }
 
-fn open_incident(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, scenario: &ScenarioSettings) {
+pub(crate) fn open_incident(
+    cx: &mut DecideContext<'_>,
+    now: Now,
+    index: ScenarioIndex,
+    scenario: &ScenarioSettings,
+    replaces: Option<IncidentId>,
+) {
     if cx.journal.ledger().open_incident(&scenario.name).is_some() {
         return;
     }
@@ -126,6 +134,7 @@ fn open_incident(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, sce
         extent: extent.clone(),
         objectives: Some(objectives),
         declared: None,
+        replaces,
     };
     if cx.commit(now, entry) {
         let incident = cx.journal.ledger().open_incident(&scenario.name).cloned();
@@ -245,39 +254,48 @@ fn close_with_reason(
         Some(_) => OutageFact::Over.of(scenario),
         None => OutageFact::ConditionOver.of(scenario),
     };
-    close(cx, now, index, scenario, reason, subject);
+    if let Some(incident) = close(cx, now, index, scenario, reason) {
+        cx.notify(now, NoticeKind::IncidentClosed, Importance::Info, Some(&incident), subject);
+        close_public(&mut cx.notify_context(), now, &incident.id);
+    }
 }
 
-/// Closes an incident whose outage goes on as another one. Returns true if it did.
+/// Closes an incident whose outage goes on as another one, which the caller opens. Only operators are told: a status
+/// page would say "resolved" just when the outage has become worse.
 pub(crate) fn close_as_replaced(
     cx: &mut DecideContext<'_>,
     now: Now,
     index: ScenarioIndex,
     scenario: &ScenarioSettings,
     reason: &Closure<'_>,
-) -> bool {
+) -> Option<IncidentId> {
+    let incident = close(cx, now, index, scenario, reason)?;
     let subject = OutageFact::Replaced { reason }.of(scenario);
-    close(cx, now, index, scenario, reason, subject)
+    let mut notice = cx.notice(now, NoticeKind::IncidentClosed, Importance::Info, Some(&incident), subject);
+    if let Some(situation) = &mut notice.situation {
+        situation.is_internal = true;
+    }
+    cx.effects.notify(notice);
+    Some(incident.id)
 }
 
+/// Returns the incident as it was, if it is closed now.
 fn close(
     cx: &mut DecideContext<'_>,
     now: Now,
     index: ScenarioIndex,
     scenario: &ScenarioSettings,
     reason: &Closure<'_>,
-    subject: Headline,
-) -> bool {
-    let Some(incident) = cx.journal.ledger().open_incident(&scenario.name).cloned() else { return false };
-    let is_closed = !has_active_run(cx.journal.ledger(), &incident)
-        && cx.commit(now, JournalEntry::IncidentClosed { incident: incident.id.clone(), why: reason.to_string() });
-    if is_closed {
-        cx.notifier.scenario_mut(index).reasons.clear();
-        cx.notifier.set_brief(index, false);
-        cx.notify(now, NoticeKind::IncidentClosed, Importance::Info, Some(&incident), subject);
-        close_public(&mut cx.notify_context(), now, &incident.id);
+) -> Option<Incident> {
+    let incident = cx.journal.ledger().open_incident(&scenario.name)?.clone();
+    if has_active_run(cx.journal.ledger(), &incident)
+        || !cx.commit(now, JournalEntry::IncidentClosed { incident: incident.id.clone(), why: reason.to_string() })
+    {
+        return None;
     }
-    is_closed
+    cx.notifier.scenario_mut(index).reasons.clear();
+    cx.notifier.set_brief(index, false);
+    Some(incident)
 }
 
 /// Records that the outage has widened. Shrinking is not recorded: only the maximum extent matters, and a flapping

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::decide::context::DecideContext;
 use crate::decide::decision::{decide, next_step};
 use crate::decide::downtime::Downtime;
-use crate::decide::incident::close_as_replaced;
+use crate::decide::incident::{self, close_as_replaced};
 use crate::decide::placement::observe::worsening::{new_faults, unobserved_parts};
 use crate::decide::regions::stored::{Direction, open_incident, wake_at};
 use crate::model::{Alert, AlertCause, AlertKey, Importance, NoticeKind, Now, PolicyDecision, ScenarioSettings, Truth};
@@ -91,12 +91,13 @@ pub(crate) fn ask_again(cx: &mut DecideContext<'_>, now: Now, directions: &[Dire
         faults.iter().filter_map(|probe| inputs.monitor.down_since(inputs.monitor.index_of(probe)?, now.mono));
     // A health check that has only now fallen silent was down before.
     let began = failed_at.min().filter(|at| *at > now.mono_of(incident.opened)).unwrap_or(now.mono);
-    if !close_as_replaced(cx, now, owner.index, owner.scenario, &Closure::NewFaults(&faults)) {
+    let Some(replaced) = close_as_replaced(cx, now, owner.index, owner.scenario, &Closure::NewFaults(&faults)) else {
         return;
-    }
+    };
     for direction in directions {
         let state = cx.decider.state_mut(direction.index);
         (state.silenced_until, state.working_parts, state.downtime) = (Some(began), None, Downtime::default());
         state.met_since = state.met_since.map(|_| now.mono);
     }
+    incident::open_incident(cx, now, owner.index, owner.scenario, Some(replaced));
 }

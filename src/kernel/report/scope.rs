@@ -129,6 +129,7 @@ mod tests {
             extent: None,
             objectives: None,
             declared: None,
+            replaces: None,
         }
     }
 

@@ -173,6 +173,7 @@ mod tests {
                     alert: None,
                 }),
                 declared: None,
+                replaces: None,
             };
             entries.push((*from, opened));
             entries.extend(to.map(|to| (to, JournalEntry::IncidentClosed { incident, why: "over".into() })));

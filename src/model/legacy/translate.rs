@@ -24,7 +24,6 @@ crate::released_view! {
         LeaderChanged { member, term, epoch, more },
         ModeSet { mode, by, bound },
         Resumed { by },
-        IncidentOpened { incident, scenario, severity, outage_start, votes, replication, extent, objectives, declared },
         ExtentSeen { incident, extent },
         ReplicationSeen { incident, replication },
         IncidentAcknowledged { incident, by },
@@ -54,6 +53,11 @@ crate::released_view! {
         BudgetChanged { scenario, fits, budget, rto },
     }
     to_view {
+        JournalEntry::IncidentOpened {
+            incident, scenario, severity, outage_start, votes, replication, extent, objectives, declared, replaces: _,
+        } => Entry::IncidentOpened {
+            incident, scenario, severity, outage_start, votes, replication, extent, objectives, declared,
+        },
         JournalEntry::Paused { after_standalone: true, .. } => Entry::Paused { by: CLUSTER.to_owned() },
         JournalEntry::Paused { by, after_standalone: false } => Entry::Paused { by },
         JournalEntry::ApprovalAsked { incident, plan_hash, epoch, until, reason } => {
@@ -101,6 +105,11 @@ crate::released_view! {
         JournalEntry::SignedOut { by, session, until } => TokenChange::SignedOut { session, until }.into_entry(by),
     }
     from_view {
+        Entry::IncidentOpened {
+            incident, scenario, severity, outage_start, votes, replication, extent, objectives, declared,
+        } => JournalEntry::IncidentOpened {
+            incident, scenario, severity, outage_start, votes, replication, extent, objectives, declared, replaces: None,
+        },
         Entry::Paused { by } => JournalEntry::Paused { after_standalone: by == CLUSTER, by },
         Entry::ApprovalAsked { incident, plan_hash, epoch, until, without_quorum } => {
             let reason = without_quorum.map(decode_request_reason);

@@ -21,6 +21,7 @@ fn daily_records(count: i64) -> Vec<JournalRecord> {
             extent: None,
             objectives: None,
             declared: None,
+            replaces: None,
         };
         entries.push((day, opened));
         if day == 1 {

@@ -131,6 +131,7 @@ pub(super) fn samples(text: &str, value: &Value, epoch: u64) -> Vec<JournalEntry
                 }),
             }),
             declared: None,
+            replaces: None,
         },
         JournalEntry::IncidentAcknowledged { incident: incident(), by: by() },
         JournalEntry::Decided {

@@ -59,6 +59,7 @@ pub(crate) fn declare(
         extent: None,
         objectives: None,
         declared: Some(Declaration { by: by.to_string(), what: description, public: *public }),
+        replaces: None,
     };
     cx.commit_or_refuse(now, entry)?;
     stop_drill(&mut cx.decide_context(), now, DrillInterruption::IncidentDeclared(&id));

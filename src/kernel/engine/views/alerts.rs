@@ -74,7 +74,8 @@ pub(crate) fn restate_alerts(inputs: Inputs<'_>, now: Now) -> Vec<Notice> {
         let index = inputs.decider.scenario_index(&incident.scenario);
         let is_flapping = index.is_some_and(|index| inputs.notifier.scenario(index).is_flapping);
         // The first incident of the outage has paged, and nothing is done about this one.
-        let is_covered = incident.outage_of.is_some()
+        let first = incident.outage_of.as_ref().and_then(|first| inputs.ledger.incidents.get(first));
+        let is_covered = first.is_some_and(|first| first.closed.is_none_or(|closed| closed > incident.opened))
             && incident.run.is_none()
             && matches!(incident.policy_decision, Some(PolicyDecision::Hold(_)));
         is_flapping || is_covered

@@ -55,7 +55,9 @@ pub fn merge(
             JournalEntry::ModeSet { .. } if has_mode => continue,
             JournalEntry::LeaderChanged { term, .. } => *term = next_term(&ledger),
             _ if !has_incidents => {}
-            JournalEntry::IncidentOpened { incident, .. } => *incident = ledger.next_incident(record.at),
+            JournalEntry::IncidentOpened { incident, replaces, .. } => {
+                (*incident, *replaces) = (ledger.next_incident(record.at), None)
+            }
             JournalEntry::RunStarted { incident, scenario, .. } => {
                 *incident = ledger.open_incident(scenario).map(|open| open.id.clone())
             }

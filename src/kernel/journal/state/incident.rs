@@ -211,6 +211,7 @@ impl Incident {
             extent,
             objectives,
             declared,
+            replaces: _,
         } = entry
         else {
             return Err(RecordError::NotAnOpening);
@@ -427,6 +428,7 @@ mod tests {
             extent: None,
             objectives: None,
             declared: None,
+            replaces: None,
         };
         let mut incident = Incident::open(WallTime(0), &opened).unwrap();
         for number in 0..2_000 {

@@ -377,7 +377,7 @@ impl Ledger {
                 self.paused = None;
                 Ok(())
             }
-            JournalEntry::IncidentOpened { incident, scenario, .. } => {
+            JournalEntry::IncidentOpened { incident, scenario, replaces, .. } => {
                 if self.open_incident(scenario).is_some() {
                     return Err(RecordError::ScenarioHasIncident(scenario.clone()));
                 }
@@ -385,7 +385,9 @@ impl Ledger {
                     return Err(RecordError::IncidentExists(incident.clone()));
                 }
                 let opened = Incident { records: (seq, seq), ..Incident::open(at, entry)? };
-                let (outage_of, left_by) = (self.first_incident_of_outage(&opened), self.unreverted_failover(&opened));
+                let continued = replaces.as_ref().and_then(|id| Some(self.incidents.get(id)?.outage_id().clone()));
+                let outage_of = continued.or_else(|| self.first_incident_of_outage(&opened));
+                let left_by = self.unreverted_failover(&opened);
                 let opened = Incident { outage_of, left_by, ..opened };
                 self.lookup.0.get_mut().into_iter().for_each(|lookup| lookup.add_incident(&opened));
                 self.incidents.insert(opened);

@@ -48,6 +48,7 @@ fn hourly_incidents() -> Vec<JournalRecord> {
             extent: None,
             objectives: Some(objectives),
             declared: None,
+            replaces: None,
         };
         write(at, opened);
         let decision = if number % 2 == 0 { PolicyDecision::Alert } else { PolicyDecision::Hold(Hold::NoPlan) };
@@ -73,6 +74,7 @@ fn incident_1000_sorts_after_999_in_pages() {
             extent: None,
             objectives: None,
             declared: None,
+            replaces: None,
         };
         JournalRecord::new(seq, WallTime(0), entry)
     };

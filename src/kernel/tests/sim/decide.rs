@@ -8,6 +8,7 @@ pub(crate) mod placement {
     mod adoption;
     pub(crate) mod choices;
     pub(crate) mod decision;
+    pub(crate) mod offers;
     pub(crate) mod service_state;
     pub(crate) mod situation;
     pub(crate) mod work;
