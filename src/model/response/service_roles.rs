@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::response::saved_copy::SavedCopy;
 use crate::serde_helpers::with_text_in_by;
 use crate::{
-    Adjustment, Epoch, IncidentId, PlanName, RegionName, RegionPair, ReplicationEvidence, Requester, RunId,
+    Adjustment, Epoch, IncidentId, PlanName, ProbeName, RegionName, RegionPair, ReplicationEvidence, Requester, RunId,
     ServiceName, WallTime,
 };
 
@@ -110,6 +110,10 @@ pub struct FirstFailure {
     pub at: WallTime,
     #[doc(hidden)]
     pub replication: Vec<ReplicationEvidence>,
+    /// The time at which each health check of a standby had last passed.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[doc(hidden)]
+    pub healthy_at: BTreeMap<ProbeName, WallTime>,
 }
 
 fn is_zero(count: &u32) -> bool {

@@ -16,6 +16,7 @@ use crate::journal::writer::nothing_depends_on;
 use crate::model::response::service_roles::FirstFailure;
 use crate::model::{Health, Hold, JournalEntry, Now, PolicyDecision, Role, ScenarioSettings, Verdict, WallTime};
 use crate::notify::context::Emitter;
+use crate::plan::application::application_probes;
 
 /// Maximum age of usable evidence. Confirming an outage takes less time, and it is too short for a primary to be made
 /// asynchronous unobserved and then fail again.
@@ -92,8 +93,8 @@ pub(crate) fn record_replication(cx: &mut DecideContext<'_>, now: Now, scenario:
     nothing_depends_on(cx.commit(now, JournalEntry::ReplicationSeen { incident: id, replication }));
 }
 
-/// Records what every standby lacks at the first failed attempt on a primary, for a process that starts before the
-/// incident opens. `directions` are the service's active directions.
+/// Records what every standby lacks at the first failed attempt on a primary, and when its application was healthy, for a
+/// process that starts later. `directions` are the service's active directions.
 pub(crate) fn record_first_failure(cx: &mut DecideContext<'_>, now: Now, directions: &[Direction<'_>]) {
     let (Some(first), inputs) = (directions.first(), cx.inputs()) else { return };
     let has_begun_to_fail = |primary: &Detector| {
@@ -106,7 +107,12 @@ pub(crate) fn record_first_failure(cx: &mut DecideContext<'_>, now: Now, directi
     if primaries.any(has_begun_to_fail) && earlier.is_none_or(|earlier| !is_recent(now, earlier.at)) {
         let replication =
             directions.iter().flat_map(|own| inputs.monitor.replication_evidence(own.scenario, now)).collect();
-        first.update_roles(cx, now, |roles| roles.first_failure = Some(FirstFailure { at: now.wall, replication }));
+        let checks = directions.iter().flat_map(|own| application_probes(inputs.settings, own.scenario));
+        let healthy_at = checks
+            .filter_map(|check| Some((check.clone(), now.wall_of(inputs.monitor.detector(check)?.last_up?))))
+            .collect();
+        let failure = FirstFailure { at: now.wall, replication, healthy_at };
+        first.update_roles(cx, now, |roles| roles.first_failure = Some(failure));
     }
 }
 

@@ -19,12 +19,19 @@ impl Monitor {
         let writes = self.last_writes(scenario, pair, now.mono);
         let standby = self.index.get(&pair.standby).map(|index| &self.detectors[*index])?;
         let lag = self.measured_lag(scenario, pair, writes).ok();
-        let end = self.primary_of(scenario, pair).and_then(|primary| primary.log_history.newest());
+        let primary = self.primary_of(scenario, pair);
+        let end = primary.and_then(|primary| primary.log_history.newest());
+        // The record has room for one downtime. What an earlier process saw of the same outage is joined to this one's,
+        // or a second restart would count it as lost writes.
+        let earlier = primary.and_then(|primary| primary.earlier_downtime.as_deref());
+        let earlier = earlier.filter(|down| writes.trusted_until <= Some(down.start));
+        let down_since =
+            writes.ended_at.map(|at| earlier.map_or(at, |down| at.minus(down.end.min(at).since(down.start))));
         Some(ReplicationEvidence {
             standby: pair.standby.clone(),
             lag: lag.map(|(at, lag)| (now.wall_of(at), lag)),
             primary_up: writes.trusted_until.map(|at| now.wall_of(at)),
-            down_since: writes.ended_at.map(|at| now.wall_of(at)),
+            down_since: down_since.map(|at| now.wall_of(at)),
             // While a primary still accepts writes, it is unknown whether its last commit will be synchronous.
             synchronous: writes.ended_at.is_some() && self.is_synchronous(scenario, pair, writes, now.mono),
             written: end.map(|(at, offset)| (now.wall_of(at), offset)),

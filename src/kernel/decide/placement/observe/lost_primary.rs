@@ -16,7 +16,12 @@ pub(crate) fn fails_for_lost_primary(
     probe: &ProbeName,
 ) -> bool {
     let Some(application) = inputs.monitor.detector(probe) else { return false };
-    let (Some(healthy_at), Some(_)) = (application.last_up, application.failing_since()) else { return false };
+    let before_restart = || {
+        let recorded = *inputs.ledger.roles.get(&scenario.service)?.first_failure.as_ref()?.healthy_at.get(probe)?;
+        (recorded <= now.wall).then(|| now.mono_of(recorded))
+    };
+    let healthy_at = application.last_up.or_else(before_restart);
+    let (Some(healthy_at), Some(_)) = (healthy_at, application.failing_since()) else { return false };
     let has_failed_with = |primary: &Detector| {
         let uncertainty = application.settings.interval.get() + fall_budget(&primary.settings);
         lost_after(inputs, now, scenario, primary).is_some_and(|at| at <= healthy_at + uncertainty)
