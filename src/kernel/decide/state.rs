@@ -56,6 +56,9 @@ pub(crate) struct ReportedConflict {
     /// second region takes writes and may have clients.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_traffic: bool,
+    /// True if the clients are sent to the region that shows it, and its application fails. No incident watches that one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) fails_clients: bool,
     /// True if a maintenance window keeps it from paging.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_silenced: bool,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::placement::advice::alternatives;
-use crate::decide::placement::observe::run::overrun_time;
+use crate::decide::placement::observe::run::{interrupted_at, overrun_time};
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;
@@ -34,7 +34,7 @@ pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driv
         return check_progress(cx, now, driver);
     }
     let is_recovery = !matches!(run.purpose, Purpose::Drill { .. } | Purpose::TwoPrimaries { .. });
-    let is_outage = !run.is_planned() || run.has_begun_move();
+    let is_outage = !run.is_planned() || run.has_begun_move() || interrupted_at(run).is_some();
     if !is_recovery || !is_outage || run.ended.is_some() || run.abort.is_some() || run.is_recovered() {
         return;
     }

@@ -83,6 +83,8 @@ pub(crate) enum SwitchoverObstacle<'a> {
     Conflict(String),
     #[error("{other} shares its database, but is not known to run in {active}; see `failoverd services`")]
     SharerElsewhere { other: ServiceName, active: RegionName },
+    #[error("{other} must move with it, and cannot: {standby}")]
+    SharerUnready { other: ServiceName, standby: String },
     #[error("{0}")]
     Record(ForeignRecord),
     #[error("it would fail at {}", .0.join("; "))]

@@ -7,12 +7,13 @@ use crate::decide::guards::target::{StandbyApplication, fitness_guards, member_l
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::choices::Stranded;
 use crate::decide::placement::decision::{Objection, failover_objection};
-use crate::decide::placement::observe::servers::foreign_record;
+use crate::decide::placement::observe::servers::{Observed, foreign_record};
 use crate::decide::placement::observe::{Assessment, assess};
-use crate::decide::placement::service_state::ACTIVE;
+use crate::decide::placement::service_state::{ACTIVE, Database};
 use crate::decide::placement::work::has_cheaper_remedy;
 use crate::decide::policy::time_to_decide;
 use crate::decide::regions::stored::{Direction, active_directions};
+use crate::journal::state::run::RunLedger;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::response::guard_name::GuardName;
 use crate::model::{Hold, HumanDuration, Now, ServiceName};
@@ -25,6 +26,13 @@ pub(crate) fn choice_guard(cx: GuardContext<'_>, index: ScenarioIndex) -> Option
     let assessment = assess(inputs.settings, inputs, now, &scenario.service)?;
     assessment.target_of(direction)?;
     let allowed = current_authorization(inputs, now, scenario, incident).and_then(|given| given.allow_data_loss);
+    // A move that was just given up may have left the active database fenced. The next one would keep it so.
+    if assessment.member[ACTIVE].database == Database::Unknown
+        && inputs.ledger.newest_run_of(incident).is_some_and(RunLedger::is_superseded)
+        && Observed::new(inputs, now, direction).is_fence_about_to_show()
+    {
+        return Some(Guard::new(GuardName::Choice, Some(Hold::Confirming { until: now.wall })));
+    }
     if has_cheaper_remedy(&assessment.member, &assessment.decision) {
         let remaining = time_to_decide(inputs, now, scenario, incident);
         let until = now.wall + remaining;

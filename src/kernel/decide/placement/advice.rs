@@ -8,19 +8,19 @@ use crate::decide::deadline::loss_near_rpo;
 use crate::decide::guards::target::{data_loss_hold, member_loss_hold};
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::choices::{Choice, Obstacle};
+use crate::decide::placement::observe::circumstances::circumstances;
 use crate::decide::placement::observe::control::{other_daemon, unknown_epoch};
-use crate::decide::placement::observe::fences::{fencing_move, only_makes_read_only};
 use crate::decide::placement::observe::servers::{Observed, missing_databases};
+use crate::decide::placement::observe::serving::serving;
 use crate::decide::placement::observe::{Assessment, assess};
-use crate::decide::placement::offers::{Circumstances, Serving, offered_choices};
-use crate::decide::placement::service_state::{
-    ACTIVE, Application, Data, Database, Fitness, MoveProgress, MoveStage, RegionId, Replication, Router, ServiceState,
-    Traffic, Writes,
+use crate::decide::placement::offers::{
+    RetryObjection, Serving, WayToStay, is_stay_contested, objection_to_retry, offered_choices, way_to_stay,
 };
-use crate::decide::placement::serving::serving;
+use crate::decide::placement::service_state::{
+    ACTIVE, Database, Fitness, MoveProgress, MoveStage, RegionId, Replication, Router, Traffic, Writes,
+};
 use crate::decide::placement::work::Conflict;
 use crate::decide::policy::effective_mode;
-use crate::decide::regions::source::check_source;
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
 use crate::decide::replication::replica_veto::replica_veto;
 use crate::detect::replication::known_gap::allowance_for_gap;
@@ -133,34 +133,16 @@ pub(crate) fn with_alternatives<'a>(inputs: Inputs<'_>, now: Now, run: &RunLedge
     let alternatives = alternatives(inputs, now, run);
     let assessment = assess(inputs.settings, inputs, now, &run.service).filter(|_| !alternatives.is_empty());
     let reason_to_stay = assessment.and_then(|assessment| {
-        let (member, service, active) = (&assessment.member, run.service.clone(), assessment.name(ACTIVE).clone());
-        let to = member.current_move()?.to;
-        // Its application may need longer to start than its database.
-        let stay = assessment.decision.choice(ACTIVE);
-        let has_fuller_side = matches!(member[ACTIVE].database, Database::Writable | Database::Fenced)
-            && member.has_clients(ACTIVE)
-            && member[to].lacks > Writes::WithinRpo
-            && stay.is_offered()
-            && stay.loss <= assessment.decision.choice(to).loss;
-        let is_best = assessment.decision.choices.first() == Some(&stay) && stay.obstacle.is_none();
-        // With the old database gone, even a costly choice does more than a retry.
-        let helps =
-            |other: Choice| other.is_affordable() || (other.obstacle.is_none() && !member[ACTIVE].database.answers());
-        let is_other_choice_first = || {
-            first_offer(inputs, now, &assessment)
-                .is_some_and(|first| first != to && helps(assessment.decision.choice(first)))
-        };
-        if is_best && member.serves(ACTIVE) {
-            Some(ReasonToStay::ActiveServes { service, active })
-        } else if is_best && assessment.decision.choice(to).obstacle == Some(Obstacle::Router) {
-            Some(ReasonToStay::RouterFails { service, active })
-        } else if has_fuller_side && first_offer(inputs, now, &assessment) == Some(ACTIVE) {
-            Some(ReasonToStay::ActiveHasMore { service, active })
-        } else if member[to].application == Application::Down && run.may_have_promoted() && is_other_choice_first() {
-            Some(ReasonToStay::TargetFails { service, target: assessment.name(to).clone() })
-        } else {
-            None
-        }
+        let (service, active) = (run.service.clone(), assessment.name(ACTIVE).clone());
+        let first = first_offer(inputs, now, &assessment);
+        Some(match objection_to_retry(&assessment.member, &assessment.decision, first, run.may_have_promoted())? {
+            RetryObjection::ActiveServes => ReasonToStay::ActiveServes { service, active },
+            RetryObjection::RouterFails => ReasonToStay::RouterFails { service, active },
+            RetryObjection::ActiveHasMore => ReasonToStay::ActiveHasMore { service, active },
+            RetryObjection::TargetFails(to) => {
+                ReasonToStay::TargetFails { service, target: assessment.name(to).clone() }
+            }
+        })
     });
     Stop { reason, may_resume: false, commands: None, alternatives, reason_to_stay }
 }
@@ -236,21 +218,14 @@ pub(crate) fn conflict_report(
 
 /// Returns the region that a page offers first.
 pub(crate) fn first_offer(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Option<RegionId> {
-    offers(inputs, now, assessment).first().map(|(region, _)| *region)
+    let offered = offered_choices(&assessment.member, &assessment.decision, circumstances(inputs, now, assessment));
+    offered.first().map(|choice| choice.region)
 }
 
 /// True if the command to stay overwrites a fuller copy. It is offered only between runs.
 pub(super) fn offers_discard(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> bool {
-    matches!(stay_remedy(inputs, now, assessment), Some(Remedy::Reprotect { discard: true }))
-}
-
-/// True if a command to stay in the active region has anything to do.
-pub(crate) fn is_stay_contested(member: &ServiceState) -> bool {
-    let is_rival = |id: RegionId| member[id].database == Database::Writable || member[id].traffic == Traffic::Here;
-    !member[ACTIVE].database.can_serve()
-        || member.current_move().is_some()
-        || member.repair().is_some()
-        || member.others().any(is_rival)
+    way_to_stay(&assessment.member, circumstances(inputs, now, assessment))
+        == Some(WayToStay::Reprotect { discard: true })
 }
 
 /// Returns the command that makes a region the primary, with the allowance that it needs.
@@ -300,7 +275,7 @@ fn member_return_offer(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>
 
 /// Returns the choices that a command carries out, each with its region.
 fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<(RegionId, Offer)> {
-    let member = &assessment.member;
+    let (member, circumstances) = (&assessment.member, circumstances(inputs, now, assessment));
     let offer = |Choice { region, obstacle, .. }: Choice| {
         let caveat = obstacle.map(|obstacle| match obstacle {
             Obstacle::PartMissing => Caveat::DatabasesDown(missing_databases(inputs, assessment.direction(region))),
@@ -311,48 +286,19 @@ fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<(Reg
                 region != ACTIVE && replica_veto(inputs, now, assessment.direction(region).scenario).is_some();
             is_alive.then(|| Caveat::OldSideGoesOn(assessment.name(ACTIVE).clone()))
         });
-        let (goal, remedy) = if region == ACTIVE {
-            (Goal::Stay, stay_remedy(inputs, now, assessment)?)
-        } else {
-            let goal = if member.router == Router::LeadsElsewhere { Goal::MoveAndOverwriteRecord } else { Goal::Move };
-            (goal, failover(inputs, now, assessment, region))
+        let goal = match (region, member.router) {
+            (ACTIVE, _) => Goal::Stay,
+            (_, Router::LeadsElsewhere) => Goal::MoveAndOverwriteRecord,
+            _ => Goal::Move,
+        };
+        let remedy = match (region, way_to_stay(member, circumstances)) {
+            (ACTIVE, Some(WayToStay::Reprotect { discard })) => Remedy::Reprotect { discard },
+            _ => failover(inputs, now, assessment, region),
         };
         let (service, name) = (assessment.service().clone(), assessment.name(region).clone());
-        Some((
-            region,
-            Offer { service, region: name, goal, caveat, cost: cost_of(inputs, now, assessment, region), remedy },
-        ))
+        (region, Offer { service, region: name, goal, caveat, cost: cost_of(inputs, now, assessment, region), remedy })
     };
-    let circumstances = Circumstances {
-        serving: serving(inputs, now, assessment),
-        has_command_to_stay: stay_remedy(inputs, now, assessment).is_some(),
-        is_copy_being_overwritten: is_fuller_copy_being_overwritten(inputs, assessment),
-        is_active_full: Observed::new(inputs, now, assessment.direction(ACTIVE)).is_source_full(),
-        is_active_likely_to_fail: is_active_likely_to_fail(inputs, now, assessment),
-    };
-    offered_choices(member, &assessment.decision, circumstances).into_iter().filter_map(offer).collect()
-}
-
-/// True if the active database has no room, or if this daemon's fence does not explain all that is down there.
-fn is_active_likely_to_fail(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> bool {
-    let observed = Observed::new(inputs, now, assessment.direction(ACTIVE));
-    observed.is_source_full()
-        || fencing_move(inputs, now, &assessment.directions).is_some_and(|(_, run)| {
-            let had_databases = run.is_outage_switchover()
-                || (run.incident.is_some() && run.replication.iter().all(|evidence| evidence.down_since.is_none()));
-            (assessment.member.outage.is_some() && had_databases)
-                || (observed.source() == Database::Down && only_makes_read_only(run))
-        })
-}
-
-fn is_fuller_copy_being_overwritten(inputs: Inputs<'_>, assessment: &Assessment<'_>) -> bool {
-    let member = &assessment.member;
-    let fuller =
-        member.others().filter(|id| member[*id].data == Data::AheadOfActive).map(|id| assessment.direction(id));
-    fuller
-        .flat_map(|own| own.sharing(inputs.settings, inputs).chain([own]))
-        .filter_map(|direction| direction.active_run(inputs.ledger))
-        .any(|run| run.is_reprotect() && run.has_changes() && !run.is_failing())
+    offered_choices(member, &assessment.decision, circumstances).into_iter().map(offer).collect()
 }
 
 /// Returns whose writes the choice of a region gives up, and how many.
@@ -375,28 +321,6 @@ pub(crate) fn cost_of(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>,
         Amount::UpTo(span) => Cost::UpTo { holders, span },
         Amount::Unknown => Cost::Unknown { holders },
     }
-}
-
-/// Returns `reprotect` if the active region serves and another must only follow it, and otherwise `failover`.
-fn stay_remedy(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Option<Remedy> {
-    let member = &assessment.member;
-    let can_rejoin = |id: RegionId| {
-        let region = member[id];
-        let is_apart = region.database.takes_writes()
-            || region.data == Data::AheadOfActive
-            || region.replication == Replication::None;
-        let direction = assessment.direction(id);
-        is_apart
-            && region.database.answers()
-            && direction.pair.reprotect.is_some()
-            && check_source(inputs, now, direction).is_ok()
-    };
-    let has_all_traffic = member.others().all(|id| member[id].traffic != Traffic::Here);
-    if member.run.is_none() && has_all_traffic && member.others().any(can_rejoin) {
-        let has_lost_data = member.others().any(|id| member[id].data == Data::AheadOfActive);
-        return Some(Remedy::Reprotect { discard: has_lost_data });
-    }
-    is_stay_contested(member).then(|| failover(inputs, now, assessment, ACTIVE))
 }
 
 /// Returns the loss that the command for a region must accept.

@@ -164,7 +164,22 @@ fn review(situation: &Situation, choices: &Choices) -> Option<(ServiceId, Ending
         |member: &ServiceState| member.region_at(to).is_some_and(|target| member[target].extra != Writes::None);
     let alternatives = if situation.members.iter().any(has_written) { Vec::new() } else { choices.of(situation, id) };
     let lead = situation.member(id);
-    Some((id, ending(lead, lead.current_move()?, &alternatives)?))
+    let own = ending(lead, lead.current_move()?, &alternatives);
+    Some((id, own.or_else(|| is_other_target_lost(situation, id).then_some(Ending::BetterChoice(ACTIVE)))?))
+}
+
+/// True if another member has lost a target that the lead does not use, and could still serve where it is.
+///
+/// The lead's run then shows no trouble: it only waits for that member, whom the move may have stopped already.
+fn is_other_target_lost(situation: &Situation, lead: ServiceId) -> bool {
+    let is_lost = |member: &ServiceState| {
+        member.current_move().is_some_and(|current| current.progress == MoveProgress::TargetLost)
+    };
+    let can_stay = |member: &ServiceState| {
+        member.current_move().is_none_or(|current| current.stage < MoveStage::Promoted)
+            && (member[ACTIVE].database.can_serve() || member.is_fenced_by_daemon())
+    };
+    !is_lost(situation.member(lead)) && situation.members.iter().any(is_lost) && situation.members.iter().all(can_stay)
 }
 
 /// Returns the reason to end a move. The first arm that applies counts.
@@ -184,8 +199,11 @@ fn ending(member: &ServiceState, current: Move, alternatives: &[Choice]) -> Opti
     let is_fresh_order =
         current.kind == MoveKind::Ordered && matches!(current.progress, MoveProgress::Advancing | MoveProgress::Halted);
     let rival = member.serving_rivals().find(|id| *id != current.to && !is_fresh_order);
-    let is_old_side_fuller =
-        !is_reversible && target.lacks > Writes::WithinRpo && member.serves(ACTIVE) && stay.is_affordable();
+    // A region that returns in the middle of a move may serve for a moment, until the move stops its application.
+    let is_only_stopped =
+        current.has_stopped_workloads && member[ACTIVE].database.can_serve() && member.has_clients(ACTIVE);
+    let can_stay = (member.serves(ACTIVE) || is_only_stopped) && stay.is_affordable();
+    let is_old_side_fuller = !is_reversible && target.lacks > Writes::WithinRpo && can_stay;
     match (current.kind, current.progress) {
         _ if current.stage == MoveStage::Routed => None,
         _ if rival.is_some() => rival.map(Ending::OtherServes),
@@ -198,7 +216,7 @@ fn ending(member: &ServiceState, current: Move, alternatives: &[Choice]) -> Opti
         (_, MoveProgress::Advancing | MoveProgress::Halted) => None,
         (_, MoveProgress::SourceLost) => is_reversible.then_some(Ending::SourceIsLost),
         (_, MoveProgress::FenceFailed) => Some(Ending::FenceFailed),
-        (_, MoveProgress::Overtaken) => (member.serves(ACTIVE) && stay.is_affordable()).then_some(Ending::Overtaken),
+        (_, MoveProgress::Overtaken) => can_stay.then_some(Ending::Overtaken),
         (MoveKind::Failover, MoveProgress::Stuck | MoveProgress::Overdue) if is_old_side_fuller => {
             Some(Ending::Overtaken)
         }

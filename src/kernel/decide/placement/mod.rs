@@ -6,9 +6,9 @@
 //! journal ──────────┘                   └─→ offers ─→ advice
 //! ```
 //!
-//! Read `service_state`, `situation`, `choices`, `decision` and `work` in that order. They are pure, and know no clock,
-//! probe or text. `observe` builds the situation, `offers` selects what people are shown, and `advice` words it.
-//! `tests/sim/model_check` searches every history of a small world.
+//! Read `service_state`, `situation`, `choices`, `decision`, `work` and `offers` in that order. They are pure, and know
+//! no clock, probe or text, so `tests/sim/model_check` can search every history of a small world through them. `observe`
+//! builds what they read, and `advice` words what `offers` has selected.
 //!
 //! A *unit* is the services that must move together, because they share a database or a name. Each is a *member* of it.
 
@@ -19,9 +19,8 @@ pub(crate) mod choices;
 pub(crate) mod decided;
 pub(crate) mod decision;
 pub(crate) mod observe;
-mod offers;
+pub(crate) mod offers;
 pub(crate) mod record;
 pub(crate) mod service_state;
-mod serving;
 pub(crate) mod situation;
 pub(crate) mod work;

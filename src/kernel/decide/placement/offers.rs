@@ -6,12 +6,13 @@
 use crate::decide::placement::choices::{Choice, Obstacle};
 use crate::decide::placement::decision::ServiceDecision;
 use crate::decide::placement::service_state::{
-    ACTIVE, Clients, Data, Database, Fitness, MoveProgress, MoveStage, RegionId, ServiceState, Writes,
+    ACTIVE, Application, Clients, Data, Database, Fitness, MoveProgress, MoveStage, RegionId, ServiceState, Traffic,
+    Writes,
 };
 
 /// The region whose databases the clients write to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Serving {
+pub(crate) enum Serving {
     /// No region serves, or only from a database that has gone backwards or was replaced.
     Nowhere,
     From(RegionId),
@@ -21,16 +22,16 @@ pub(super) enum Serving {
 
 /// What matters to a person's choice, and not to one that the daemon takes by itself.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Circumstances {
-    pub(super) serving: Serving,
-    /// True if a command that keeps the active region has anything to do.
-    pub(super) has_command_to_stay: bool,
+pub(crate) struct Circumstances {
+    pub(crate) serving: Serving,
+    /// True if another region does not follow the active one, and a reprotect could make it.
+    pub(crate) has_region_to_rejoin: bool,
     /// True while a reprotect overwrites a copy that was ahead of the active region.
-    pub(super) is_copy_being_overwritten: bool,
+    pub(crate) is_copy_being_overwritten: bool,
     /// True if the active database has no room for a commit.
-    pub(super) is_active_full: bool,
+    pub(crate) is_active_full: bool,
     /// True if the active region would not work even without this daemon's fence.
-    pub(super) is_active_likely_to_fail: bool,
+    pub(crate) is_active_likely_to_fail: bool,
 }
 
 /// What comes before the order of the decision.
@@ -43,7 +44,7 @@ enum Precedence {
 }
 
 /// Returns the choices to offer, the first command first.
-pub(super) fn offered_choices(
+pub(crate) fn offered_choices(
     member: &ServiceState,
     decision: &ServiceDecision,
     circumstances: Circumstances,
@@ -58,7 +59,36 @@ pub(super) fn offered_choices(
     });
     // An order for the target of the present move starts that anew, as a failover.
     let restart = choices.first().and_then(|first| better_target(member, decision, first.region));
-    restart.map(|target| Choice { obstacle: None, ..decision.choice(target) }).into_iter().chain(choices).collect()
+    let restart = restart.map(|target| Choice { obstacle: None, ..decision.choice(target) });
+    let has_command = |choice: &Choice| choice.region != ACTIVE || way_to_stay(member, circumstances).is_some();
+    restart.into_iter().chain(choices).filter(has_command).collect()
+}
+
+/// The command that keeps the service in its active region.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WayToStay {
+    /// The active region serves, and another must only follow it. With `discard`, that overwrites a copy which is ahead.
+    Reprotect { discard: bool },
+    /// The active region must get its writes, its processes or its clients back.
+    Failover,
+}
+
+/// Returns `None` if such a command would have nothing to do.
+pub(crate) fn way_to_stay(member: &ServiceState, circumstances: Circumstances) -> Option<WayToStay> {
+    let has_all_traffic = member.others().all(|id| member[id].traffic != Traffic::Here);
+    if member.run.is_none() && has_all_traffic && circumstances.has_region_to_rejoin {
+        return Some(WayToStay::Reprotect { discard: has_copy_ahead(member) });
+    }
+    is_stay_contested(member).then_some(WayToStay::Failover)
+}
+
+/// True if a command to stay in the active region has anything to do.
+pub(crate) fn is_stay_contested(member: &ServiceState) -> bool {
+    let is_rival = |id: RegionId| member[id].database == Database::Writable || member[id].traffic == Traffic::Here;
+    !member[ACTIVE].database.can_serve()
+        || member.current_move().is_some()
+        || member.repair().is_some()
+        || member.others().any(is_rival)
 }
 
 fn has_copy_ahead(member: &ServiceState) -> bool {
@@ -96,7 +126,7 @@ fn is_harmless_beside_copy(member: &ServiceState, circumstances: Circumstances, 
     if member.serves(ACTIVE) && circumstances.is_copy_being_overwritten {
         // What the copy is worth shows only when its rejoin has ended.
         false
-    } else if circumstances.has_command_to_stay {
+    } else if way_to_stay(member, circumstances).is_some() {
         true
     } else if has_writers {
         // A move would be the only command, and so the first. It would give up the database that serves.
@@ -133,4 +163,46 @@ fn better_target(member: &ServiceState, decision: &ServiceDecision, region: Regi
         member[current.to].fitness == Fitness::Ready && matches!(target.obstacle, None | Some(Obstacle::Stuck));
     let is_open = target.stranded.is_none() && (is_ready || has_taken_over);
     (is_open && (loses_more || (may_not_serve && target.loss <= Writes::WithinRpo))).then_some(current.to)
+}
+
+/// The reason that the page about a stopped move offers another choice before the retry of its step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RetryObjection {
+    ActiveServes,
+    RouterFails,
+    /// The retry would give up writes that the active region has taken meanwhile.
+    ActiveHasMore,
+    TargetFails(RegionId),
+}
+
+/// `first` is the region of the first choice that is offered.
+pub(crate) fn objection_to_retry(
+    member: &ServiceState,
+    decision: &ServiceDecision,
+    first: Option<RegionId>,
+    may_have_promoted: bool,
+) -> Option<RetryObjection> {
+    let (to, stay) = (member.current_move()?.to, decision.choice(ACTIVE));
+    let is_stay_best = decision.choices.first() == Some(&stay) && stay.obstacle.is_none();
+    // The active region need not serve yet: its application may need longer to start than its database.
+    let has_active_more = matches!(member[ACTIVE].database, Database::Writable | Database::Fenced)
+        && member.has_clients(ACTIVE)
+        && member[to].lacks > Writes::WithinRpo
+        && stay.is_offered()
+        && stay.loss <= decision.choice(to).loss;
+    // With the old database gone, even a costly choice does more than a retry.
+    let helps =
+        |other: Choice| other.is_affordable() || (other.obstacle.is_none() && !member[ACTIVE].database.answers());
+    let is_other_first = first.is_some_and(|first| first != to && helps(decision.choice(first)));
+    if is_stay_best && member.serves(ACTIVE) {
+        Some(RetryObjection::ActiveServes)
+    } else if is_stay_best && decision.choice(to).obstacle == Some(Obstacle::Router) {
+        Some(RetryObjection::RouterFails)
+    } else if has_active_more && first == Some(ACTIVE) {
+        Some(RetryObjection::ActiveHasMore)
+    } else if member[to].application == Application::Down && may_have_promoted && is_other_first {
+        Some(RetryObjection::TargetFails(to))
+    } else {
+        None
+    }
 }

@@ -9,9 +9,9 @@ use crate::decide::placement::decision::Relocation;
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::control::{can_adopt, take_control, unknown_epoch};
 use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::serving::serving;
 use crate::decide::placement::offers::Serving;
-use crate::decide::placement::service_state::{ACTIVE, Clients, Control, RegionId, Traffic, Writes};
-use crate::decide::placement::serving::serving;
+use crate::decide::placement::service_state::{ACTIVE, Application, Clients, Control, RegionId, Traffic, Writes};
 use crate::decide::placement::work::{Action, Conflict, RequiredWork, breaks_silence};
 use crate::decide::regions::stored::{active_directions, roles_after_move, store_roles, wake_at};
 use crate::decide::sizes::differences::compare_after_move;
@@ -66,7 +66,8 @@ fn find(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, work: &Requir
         }
         _ => false,
     };
-    let conflict = ReportedConflict { conflict, first_offer, is_silenced, offers_discard, has_traffic };
+    let fails_clients = has_traffic && member[conflict.1].application == Application::Down;
+    let conflict = ReportedConflict { conflict, first_offer, is_silenced, offers_discard, has_traffic, fails_clients };
     let reported = inputs.decider.state(assessment.direction(ACTIVE).index).reported_conflict;
     (!is_reported || reported != Some(conflict)).then_some(Finding::Conflict(conflict))
 }
@@ -184,12 +185,14 @@ fn record(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, fin
             cx.decider.scenarios[first.index].reported_conflict = Some(reported);
             let text = conflict_report(cx.inputs(), now, assessment, reported.conflict).to_string();
             let was_silenced = earlier.is_some_and(|earlier| earlier.is_silenced);
-            if before.conflict.as_ref() == Some(&text) && !was_silenced {
+            let has_worsened = reported.fails_clients && earlier.is_some_and(|earlier| !earlier.fails_clients);
+            if before.conflict.as_ref() == Some(&text) && !was_silenced && !has_worsened {
                 return;
             }
             // It pages again only if whoever read the first page must now do something else.
             let is_news = !has_paged
                 || was_silenced
+                || has_worsened
                 // The page of an earlier process may have said to stay.
                 || (earlier.is_none() && reported.first_offer.is_some_and(|region| region != ACTIVE))
                 || earlier.is_some_and(|earlier| {
@@ -197,7 +200,7 @@ fn record(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, fin
                         || (has_two_primaries(reported) && !has_two_primaries(earlier))
                         || own_command(earlier) != own_command(reported)
                         || (reported.offers_discard && !earlier.offers_discard)
-|| (reported.has_traffic && !earlier.has_traffic)
+                        || (reported.has_traffic && !earlier.has_traffic)
                 })
                 || !assessment.member.all().any(|region| assessment.member.serves(region));
             let importance = if is_news { Importance::Page } else { Importance::Info };

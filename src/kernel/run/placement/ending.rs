@@ -7,6 +7,7 @@ use crate::decide::placement::choices::Obstacle;
 use crate::decide::placement::decision::Ending;
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::progress::arrived_member;
+use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::service_state::{ACTIVE, Control, Database, MoveKind, MoveProgress, MoveStage, RegionId};
 use crate::decide::policy::effective_mode;
 use crate::journal::state::run::{RunLedger, StepState};
@@ -42,6 +43,10 @@ fn may_end(cx: &RunContext<'_>, now: Now, assessment: &Assessment<'_>, run: &Run
         admit(cx.inputs(), now, Request { despite: Some(&run.id), ..Request::new(occasion, scenario) }).is_ok()
     };
     match ending {
+        // The end of a fence elsewhere makes the database unknown until its next probe. A rejoin may be the way out.
+        Ending::ActiveIsDown if run.is_reprotect() => {
+            !Observed::new(cx.inputs(), now, assessment.direction(ACTIVE)).is_source_about_to_confirm()
+        }
         Ending::ActiveIsDown => true,
         // A member with databases of its own needs its run until that has promoted them.
         Ending::UnitMoves => assessment

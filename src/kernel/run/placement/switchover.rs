@@ -93,10 +93,18 @@ fn check_roles<'a>(
     {
         return Err(SwitchoverObstacle::Record(record));
     }
-    match standby_state(inputs, now, direction) {
-        StandbyState::Ready => Ok(()),
-        state => Err(SwitchoverObstacle::Standby(standby_fact(direction, state))),
+    let state = standby_state(inputs, now, direction);
+    if state != StandbyState::Ready {
+        return Err(SwitchoverObstacle::Standby(standby_fact(direction, state)));
     }
+    for other in direction.members_with_other_databases(inputs) {
+        let state = standby_state(inputs, now, other);
+        if state != StandbyState::Ready {
+            let standby = standby_fact(other, state).to_string();
+            return Err(SwitchoverObstacle::SharerUnready { other: other.service().clone(), standby });
+        }
+    }
+    Ok(())
 }
 
 pub(crate) fn start_switchover(

@@ -1,13 +1,13 @@
 //! Keeps the runs of a unit in step. The one that starts first *leads*: it makes the changes that they have in common,
 //! once the others are ready, and they take its results. All give up together.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::decide::context::Inputs;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
-use crate::model::{AbortCause, ActionSpec, EffectKind, JournalEntry, Now, RunId, StepEnd};
+use crate::model::{AbortCause, ActionSpec, AdjustmentKind, EffectKind, JournalEntry, Now, RunId, StepEnd};
 use crate::notify::context::Emitter;
 use crate::plan::moves::steps_before;
 use crate::run::abandon::abandon;
@@ -60,7 +60,7 @@ fn provider(spec: &ActionSpec) -> Option<&str> {
 /// What the runs of units wait for.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Barriers {
-    /// The steps of leads for which another service is still preparing.
+    /// The steps for which another service is still preparing.
     unprepared: BTreeSet<(RunId, StepIndex)>,
     /// The accompanying runs whose lead has not passed its precheck.
     unconfirmed: BTreeSet<RunId>,
@@ -81,7 +81,40 @@ impl Barriers {
                 barriers.unprepared.extend(unready.map(|shared| shared.with.clone()));
             }
         }
+        let mut units = BTreeMap::<&RunId, Vec<&Driver>>::new();
+        for driver in drivers.iter().filter(|driver| ledger.is_active(&driver.run)) {
+            let run = &ledger.runs[&driver.run];
+            if run.is_switchover() {
+                units.entry(&ledger.lead_of(run).unwrap_or(run).id).or_default().push(driver);
+            }
+        }
+        units.values().filter(|unit| unit.len() > 1).for_each(|unit| barriers.hold_interruptions(ledger, unit));
         barriers
+    }
+
+    /// Lets no service of a switchover pause before all are ready to.
+    ///
+    /// The fence of a shared database waits for its users anyway. A database or a process that only one service has would
+    /// be stopped at once, and stay so for all the minutes in which another service's standby catches up.
+    fn hold_interruptions(&mut self, ledger: &Ledger, unit: &[&Driver]) {
+        let runs = || unit.iter().map(|driver| &ledger.runs[&driver.run]);
+        let is_preparing = |driver: &&Driver| {
+            let run = &ledger.runs[&driver.run];
+            let before_fence = steps_before(&run.plan, EffectKind::Fence);
+            // A step that waits for another run does not count, because that run may be waiting here.
+            free_steps(ledger, driver, run).any(|step| {
+                before_fence.contains(&run.plan.steps[step].name)
+                    && !interrupts(run, step)
+                    && !self.holds(&run.id, step)
+            })
+        };
+        if runs().any(RunLedger::has_begun_move) || !unit.iter().any(is_preparing) {
+            return;
+        }
+        for run in runs() {
+            let steps = run.step_indexes().filter(|step| interrupts(run, *step));
+            self.unprepared.extend(steps.map(|step| (run.id.clone(), step)));
+        }
     }
 
     pub(crate) fn holds(&self, run: &RunId, step: StepIndex) -> bool {
@@ -91,10 +124,20 @@ impl Barriers {
 
 /// True if the run has a step that waits for no other run. Otherwise it and its lead would wait for each other.
 fn can_advance(ledger: &Ledger, driver: &Driver, run: &RunLedger) -> bool {
-    let is_free = |step: StepIndex| {
-        !run.steps[step].is_finished() && run.is_step_ready(step) && driver.waits_for(ledger, step).is_none()
-    };
-    run.abort.is_none() && run.step_indexes().any(is_free)
+    run.abort.is_none() && free_steps(ledger, driver, run).next().is_some()
+}
+
+fn free_steps(ledger: &Ledger, driver: &Driver, run: &RunLedger) -> impl Iterator<Item = StepIndex> {
+    run.step_indexes().filter(move |step| {
+        !run.steps[*step].is_finished() && run.is_step_ready(*step) && driver.waits_for(ledger, *step).is_none()
+    })
+}
+
+/// True for a step after which the old region no longer serves.
+fn interrupts(run: &RunLedger, step: StepIndex) -> bool {
+    let step = &run.plan.steps[step];
+    step.work.action().is_some_and(|spec| spec.effect == EffectKind::Fence)
+        || step.terms.adjustment().is_some_and(|adjustment| adjustment.change == AdjustmentKind::Stop)
 }
 
 /// Ends a step with the result that the lead had. Returns false if it has none yet.

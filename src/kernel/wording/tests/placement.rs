@@ -23,6 +23,7 @@ fn every_fact_about_a_standby() {
         SwitchoverObstacle::Source(UnsafeSource::Unhealthy("east".into())),
         SwitchoverObstacle::Conflict("traffic goes to west, but the active region is east".into()),
         SwitchoverObstacle::SharerElsewhere { other: "cart".into(), active: "east".into() },
+        SwitchoverObstacle::SharerUnready { other: "cart".into(), standby: StandbyFact::Down { standby }.to_string() },
         SwitchoverObstacle::Record(ForeignRecord { target: "cdn.example.com".into() }),
         SwitchoverObstacle::Standby(StandbyFact::Down { standby }),
         SwitchoverObstacle::Dependency("auth".into(), "west".into()),

@@ -207,10 +207,10 @@ fn switchover_to_cold_standby() -> Case {
 }
 
 #[test]
-fn step_that_waits_is_given_up_before_the_rto_ends() {
+fn step_that_waits_is_given_up_at_half_of_the_rto() {
     let mut case = switchover_to_cold_standby();
-    assert!(!case.run_until(60, |case| case.serves(SHOP, A)), "{}", case.trace());
-    case.expect(54, |case| case.serves(SHOP, A));
+    assert!(!case.run_until(50, |case| case.serves(SHOP, A)), "{}", case.trace());
+    case.expect(20, |case| case.serves(SHOP, A));
     assert_eq!(case.missing_writes(SHOP), 0);
 }
 

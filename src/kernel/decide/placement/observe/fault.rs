@@ -141,6 +141,9 @@ fn is_standby_fed(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, incide
     let outage = now.mono.since(outage_start(inputs, now, incident));
     let loss = inputs.monitor.predicted_loss(direction.scenario, now.mono);
     let follows = |standby: &Detector| standby.role() == Some(Role::Replica) && is_streaming(standby);
+    // A standby that has not caught up for one switchover, and lags still, would stall the next one too.
+    let was_tried = incident.run.is_some() && inputs.ledger.runs_of(&incident.id).any(RunLedger::is_outage_switchover);
+    let limit = direction.scenario.rpo.filter(|_| was_tried).map_or(outage, |rpo| outage.min(rpo.get()));
     Observed::new(inputs, now, direction).targets().all(follows)
-        && matches!(loss, Ok(Some((loss, _))) if loss.get() <= outage)
+        && matches!(loss, Ok(Some((loss, _))) if loss.get() <= limit)
 }

@@ -1,6 +1,7 @@
 //! Builds the situation of a unit from the probes and the journal. Nothing else builds one, and what
 //! decides reads the probes only through this folder.
 
+pub(crate) mod circumstances;
 pub(crate) mod control;
 pub(crate) mod delays;
 pub(crate) mod fault;
@@ -15,6 +16,7 @@ pub(crate) mod progress;
 mod region;
 pub(crate) mod run;
 pub(crate) mod servers;
+pub(crate) mod serving;
 pub(crate) mod shared_servers;
 pub(crate) mod standby;
 mod standing;

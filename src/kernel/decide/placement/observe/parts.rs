@@ -78,10 +78,15 @@ pub(super) fn repair(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>],
         return Some(Repair { part: StrayPart::DatabaseName, is_automatic: is_auto });
     }
     let stopped = stopped_processes(inputs, now, directions);
+    if stopped.is_empty() {
+        return None;
+    }
+    let own_runs_after = |since: MonoTime| {
+        let recent = inputs.ledger.runs.newest(None).take_while(move |run| now.mono_of(run.started) > since);
+        recent.filter(|run| run.service == *service)
+    };
     // A hold shows that the machines have restarted again, so an earlier start counts no longer.
-    let mut recent =
-        inputs.ledger.runs.newest(None).take_while(|run| !stopped.is_empty() && now.mono_of(run.started) > since);
-    let lift = recent.find(|run| run.purpose == Purpose::LiftFence && run.service == *service);
+    let lift = own_runs_after(since).find(|run| run.purpose == Purpose::LiftFence);
     let since = lift.map_or(since, |run| now.mono_of(run.started));
     // A start holds the move for as long as a start takes. An application that crashes at each start keeps that run
     // busy until its timeout, and the customers would wait for it beside a healthy standby.
@@ -89,10 +94,16 @@ pub(super) fn repair(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>],
         now.wall.since(run.started) > plan_duration(inputs.ledger, &run.plan).max(first.scenario.confirm_for.get())
     };
     let was_tried = |process: &&Process| {
-        let lane = start_of(process, &first.pair.from).run_key(service);
-        last_run_end(inputs, now, &lane) > Some(since) || inputs.ledger.active_run_of(&lane).is_some_and(is_overdue)
+        let start = start_of(process, &first.pair.from);
+        let lane = start.run_key(service);
+        let is_operators_try = |run: &RunLedger| {
+            run.is_reinstatement() && run.may_have_resized(&start) && (run.ended.is_some() || is_overdue(run))
+        };
+        last_run_end(inputs, now, &lane) > Some(since)
+            || inputs.ledger.active_run_of(&lane).is_some_and(is_overdue)
+            || own_runs_after(since).any(|run| is_operators_try(&run))
     };
-    if stopped.is_empty() || stopped.iter().any(was_tried) {
+    if stopped.iter().any(was_tried) {
         return None;
     }
     let is_alone = |process: &&Process| {

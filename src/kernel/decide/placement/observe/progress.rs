@@ -6,6 +6,8 @@ use crate::decide::context::Inputs;
 use crate::decide::placement::decided::{Progress, UnitKey};
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::regions::stored::Direction;
+use crate::journal::state::run::RunLedger;
+use crate::model::response::service_roles::PendingReason;
 use crate::model::{Now, ServiceName, ServiceRoles};
 
 /// Returns `None` if the service of this active direction shares nothing.
@@ -25,7 +27,7 @@ pub(super) fn progress(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -
 pub(crate) fn arrived_member<'a>(inputs: Inputs<'a>, now: Now, direction: Direction<'_>) -> Option<&'a ServiceRoles> {
     let (units, roles, service) = (inputs.decider.units(), &inputs.ledger.roles, direction.service());
     if units.group_of(service).is_empty()
-        || direction.pending(inputs.ledger).is_some_and(|pending| pending.is_stale)
+        || is_stale_primary(inputs, direction)
         || !Observed::new(inputs, now, direction).was_target_primary()
     {
         return None;
@@ -45,4 +47,15 @@ pub(crate) fn arrived_member<'a>(inputs: Inputs<'a>, now: Now, direction: Direct
         })
         .filter_map(|other| roles.get(other))
         .find(|roles| roles.moved_at > moved_at)
+}
+
+/// True if the direction's `to` may look like a primary only because it once was one. That ends when the service's own
+/// move promotes it again, as on the way back before it has rejoined.
+fn is_stale_primary(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {
+    let Some(pending) = direction.pending(inputs.ledger).filter(|pending| pending.is_stale) else { return false };
+    let incident = inputs.ledger.open_incident(&direction.scenario.name);
+    let run = direction.active_move(inputs.ledger).or_else(|| inputs.ledger.newest_run_of(incident?));
+    let has_promoted =
+        |run: &RunLedger| run.scenario == direction.scenario.name && run.promotions().all(|step| run.is_done(step));
+    pending.reason != PendingReason::WasActive || !run.is_some_and(has_promoted)
 }

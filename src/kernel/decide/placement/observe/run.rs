@@ -25,6 +25,7 @@ use crate::model::{
     AdjustmentKind, Applied, EffectKind, Gate, GuardStop, Now, ProbeName, Purpose, StepEnd, StopReason, Truth,
     WallTime, Work,
 };
+use crate::plan::parts::stops_application;
 use crate::plan::router_check::is_router_check;
 use crate::plan::{longest_ttl, ttl_of_step};
 
@@ -61,7 +62,10 @@ pub(super) fn observe_run(inputs: Inputs<'_>, now: Now, directions: &[Direction<
         }
     } else if run.is_reinstatement() {
         let allowed = plan_duration(inputs.ledger, &run.plan).saturating_mul(2).max(MIN_PATIENCE_WITH_STEP);
-        let is_overdue = run.is_own_reinstatement() && inputs.times.since_start(&run.id, now.mono) > Some(allowed);
+        // An operator's choice of a region stands. A mere start of the processes there gets no longer than our own.
+        let only_starts = run.plan.steps.iter().all(|step| step.terms.adjustment().is_some());
+        let is_overdue =
+            (run.is_own_reinstatement() || only_starts) && inputs.times.since_start(&run.id, now.mono) > Some(allowed);
         Run::Reinstate { is_overdue, has_routed: run.has_routed() }
     } else if watch.is_maintenance() {
         Run::Maintenance
@@ -116,6 +120,18 @@ pub(crate) fn overrun_time(inputs: Inputs<'_>, run: &RunLedger, index: StepIndex
     let ttl =
         routes.filter_map(|route| ttl_of_step(&run.plan, &run.plan.steps[route], inputs.decider.record_ttl)).max();
     estimate + estimate.max(MIN_PATIENCE_WITH_CALL) + ttl.unwrap_or_default()
+}
+
+/// Returns the time at which a move began to take the service from its old region. Without a database, that is the stop
+/// of its application.
+pub(crate) fn interrupted_at(run: &RunLedger) -> Option<WallTime> {
+    let is_stop = |step: &StepIndex| {
+        run.plan.steps[*step].terms.adjustment().is_some_and(|adjustment| adjustment.change == AdjustmentKind::Stop)
+            && stops_application(&run.plan)
+    };
+    let interruptions =
+        run.steps_with(EffectKind::Fence).chain(run.promotions()).chain(run.step_indexes().filter(is_stop));
+    interruptions.filter(|step| run.may_have_changed(*step)).map(|step| run.ready_at(step)).min()
 }
 
 #[derive(Clone, Copy)]
@@ -334,18 +350,18 @@ impl<'a> Watch<'a> {
                 && !is_promoting
                 && self.open_for(step) >= overrun_time(inputs, run, step)
         };
-        (is_slow_switchover || self.open_steps().any(has_overrun))
-            && self
-                .down_since()
-                .is_some_and(|since| now.wall >= decide_by(inputs.settings, inputs.ledger, direction.scenario, since))
+        let is_late = |since: WallTime| {
+            // The outage of a planned move is our own doing, and need not use up the RTO before it is undone.
+            now.wall >= decide_by(inputs.settings, inputs.ledger, direction.scenario, since)
+                || (!run.has_outage() && now.wall >= since + direction.scenario.rto.get() / 2)
+        };
+        (is_slow_switchover || self.open_steps().any(has_overrun)) && self.down_since().is_some_and(is_late)
     }
 
-    /// Returns the time since which clients have not been served: that of the outage, or of a planned move's fence.
+    /// Returns the time since which clients have not been served: that of the outage, or of the move's own interruption.
     fn down_since(self) -> Option<WallTime> {
         let run = self.run;
-        let interruptions = run.steps_with(EffectKind::Fence).chain(run.promotions());
-        let interrupted_at = interruptions.filter(|step| run.may_have_changed(*step)).map(|step| run.ready_at(step));
-        if run.has_outage() { Some(run.outage_start) } else { interrupted_at.min() }
+        if run.has_outage() { Some(run.outage_start) } else { interrupted_at(run) }
     }
 
     /// True if a fence has taken twice its estimate. Until then, a silent server may be the fence's own effect.

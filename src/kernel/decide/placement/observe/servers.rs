@@ -140,6 +140,11 @@ impl<'a> Observed<'a> {
         self.awaits_results() && Self { since: None, ..self }.source() == Database::Writable
     }
 
+    /// The same, if it was fenced then.
+    pub(crate) fn is_fence_about_to_show(self) -> bool {
+        self.awaits_results() && Self { since: None, ..self }.source() == Database::Fenced
+    }
+
     /// Returns whether traffic has been seen to go to a region since the service last moved.
     pub(crate) fn traffic(self, region: &RegionName) -> Traffic {
         self.names().traffic(region)

@@ -2,7 +2,7 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Occasion, Request, admit};
-use crate::decide::placement::advice::{advise, cost_of, failover_command, is_stay_contested};
+use crate::decide::placement::advice::{advise, cost_of, failover_command};
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::choices::Obstacle;
 use crate::decide::placement::observe::fences::fencing_move;
@@ -10,6 +10,7 @@ use crate::decide::placement::observe::parts::stopped_processes;
 use crate::decide::placement::observe::progress::arrived_member;
 use crate::decide::placement::observe::servers::{Observed, missing_databases};
 use crate::decide::placement::observe::{Assessment, assess};
+use crate::decide::placement::offers::is_stay_contested;
 use crate::decide::placement::service_state::{
     ACTIVE, Data, Database, MoveKind, MoveProgress, MoveStage, RegionId, Traffic,
 };

@@ -2,9 +2,10 @@
 
 use super::world::{Api, Role, World};
 use crate::decide::placement::decision::{ServiceDecision, decide, failover_objection};
+use crate::decide::placement::offers::{Circumstances, Serving, offered_choices};
 use crate::decide::placement::service_state::{
-    ACTIVE, Answer, Control, Database, FenceOwner, Fitness, Move, MoveKind, MoveProgress, MoveStage, Outage,
-    OutageStage, Region, RegionId, Replication, Router, Run, ServiceState, Succession, Traffic, UnitRegionId, Writes,
+    Answer, Control, Database, FenceOwner, Fitness, Move, MoveKind, MoveProgress, MoveStage, Outage, OutageStage,
+    Region, RegionId, Replication, Router, Run, ServiceState, Succession, Traffic, UnitRegionId, Writes,
 };
 use crate::decide::placement::situation::{Phase, ServiceId, Situation, UnitMove};
 use crate::decide::placement::work::{Action, StandbyWork, breaks_silence, required_work};
@@ -476,14 +477,19 @@ impl Daemon {
         is_ready
     }
 
-    /// Returns the region of the first command that a page offers, unless that is where the run is going.
+    /// Returns the region of the first command that a page offers while the clients are not served.
     pub fn first_offer(&self, world: &World, omitted: Option<Omitted>) -> Option<usize> {
         let member = self.member(world, omitted);
-        let target = member.current_move().map(|current| current.to);
-        let has_work = |id: RegionId| id != ACTIVE || !world.is_writable(self.active) || world.traffic != self.active;
-        let mut offers = for_service(&member).choices.into_iter().filter(|choice| choice.obstacle.is_none());
-        let offer = offers.find(|choice| Some(choice.region) != target && has_work(choice.region))?;
-        Some(self.order()[offer.region.0])
+        // This world has no disks, and its reprotects need no command and no time.
+        let circumstances = Circumstances {
+            serving: Serving::Nowhere,
+            has_region_to_rejoin: false,
+            is_copy_being_overwritten: false,
+            is_active_full: false,
+            is_active_likely_to_fail: false,
+        };
+        let offered = offered_choices(&member, &for_service(&member), circumstances);
+        Some(self.order()[offered.first()?.region.0])
     }
 
     /// Carries out `failover SERVICE@REGION` with the loss accepted.

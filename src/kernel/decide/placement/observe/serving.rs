@@ -13,7 +13,7 @@ use crate::decide::regions::stored::{Direction, last_move};
 use crate::model::Now;
 use crate::model::response::service_roles::PendingReason;
 
-pub(super) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Serving {
+pub(crate) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Serving {
     let member = &assessment.member;
     let is_primary = |id: &RegionId| member[*id].database == Database::Writable && member[*id].data <= Data::Service;
     let rivals: Vec<RegionId> = member.others().filter(is_primary).collect();
@@ -59,7 +59,8 @@ pub(super) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
     // A restart leaves the primary that people have made read-only, with all that its clients have written.
     let has_paused = |id: &RegionId| {
         let region = member[*id];
-        (region.database, region.succession, region.extra) == (Database::Fenced, Succession::Current, Writes::BeyondRpo)
+        (region.database, region.succession) == (Database::Fenced, Succession::Current)
+            && region.extra > Writes::WithinRpo
             && member.clients(*id) == Clients::AtOther
     };
     if let Some(rival) = member.others().find(has_paused) {

@@ -1,0 +1,53 @@
+//! Reads what only the choices for people depend on. That takes time, so it is done for a page and not for each decision.
+
+use crate::decide::context::Inputs;
+use crate::decide::placement::observe::Assessment;
+use crate::decide::placement::observe::fences::{fencing_move, only_makes_read_only};
+use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::serving::serving;
+use crate::decide::placement::offers::Circumstances;
+use crate::decide::placement::service_state::{ACTIVE, Data, Database, RegionId, Replication};
+use crate::decide::regions::source::check_source;
+use crate::model::Now;
+
+pub(crate) fn circumstances(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Circumstances {
+    Circumstances {
+        serving: serving(inputs, now, assessment),
+        has_region_to_rejoin: assessment.member.others().any(|id| can_rejoin(inputs, now, assessment, id)),
+        is_copy_being_overwritten: is_fuller_copy_being_overwritten(inputs, assessment),
+        is_active_full: Observed::new(inputs, now, assessment.direction(ACTIVE)).is_source_full(),
+        is_active_likely_to_fail: is_active_likely_to_fail(inputs, now, assessment),
+    }
+}
+
+fn can_rejoin(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, id: RegionId) -> bool {
+    let (region, direction) = (assessment.member[id], assessment.direction(id));
+    let is_apart =
+        region.database.takes_writes() || region.data == Data::AheadOfActive || region.replication == Replication::None;
+    is_apart
+        && region.database.answers()
+        && direction.pair.reprotect.is_some()
+        && check_source(inputs, now, direction).is_ok()
+}
+
+/// True if the active database has no room, or if this daemon's fence does not explain all that is down there.
+fn is_active_likely_to_fail(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> bool {
+    let observed = Observed::new(inputs, now, assessment.direction(ACTIVE));
+    observed.is_source_full()
+        || fencing_move(inputs, now, &assessment.directions).is_some_and(|(_, run)| {
+            let had_databases = run.is_outage_switchover()
+                || (run.incident.is_some() && run.replication.iter().all(|evidence| evidence.down_since.is_none()));
+            (assessment.member.outage.is_some() && had_databases)
+                || (observed.source() == Database::Down && only_makes_read_only(run))
+        })
+}
+
+fn is_fuller_copy_being_overwritten(inputs: Inputs<'_>, assessment: &Assessment<'_>) -> bool {
+    let member = &assessment.member;
+    let fuller =
+        member.others().filter(|id| member[*id].data == Data::AheadOfActive).map(|id| assessment.direction(id));
+    fuller
+        .flat_map(|own| own.sharing(inputs.settings, inputs).chain([own]))
+        .filter_map(|direction| direction.active_run(inputs.ledger))
+        .any(|run| run.is_reprotect() && run.has_changes() && !run.is_failing())
+}
