@@ -127,7 +127,7 @@ fn drive_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: Ste
         StepState::Parked { .. } => {
             driver.steps[index].gate = None;
             recheck_target(cx, now, driver, index);
-            return false;
+            return !matches!(cx.journal.run(&driver.run).steps[index].state, StepState::Parked { .. });
         }
         StepState::Ended(_) | StepState::Undoing | StepState::Undone(_) => {
             (driver.steps[index].state, driver.steps[index].gate) = (ActivityState::Idle, None);

@@ -3,12 +3,16 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::decide::placement::observe::servers;
+use crate::decide::regions::stored::Direction;
 use crate::event::EngineEffect;
 use crate::journal::queries::is_paused;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::StepIndex;
-use crate::model::{Applied, CallOutcome, JournalEntry, Now, Observed, Phase, RunId, RunResult, StepCall, StepEnd};
+use crate::model::{
+    Applied, CallOutcome, EffectKind, Health, JournalEntry, Now, Observed, Phase, RunId, RunResult, StepCall, StepEnd,
+};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 use crate::run::drills::lifecycle::finish_drill_compensation;
@@ -33,7 +37,9 @@ pub(crate) fn drive_abort(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver
         return drive_undo(cx, now, driver);
     }
     let run = cx.journal.run(&driver.run);
-    let compensate = run.is_undoing();
+    let is_unanswered = |step: StepIndex| matches!(run.steps[step].state, StepState::Undone(Applied::Unknown { .. }));
+    let is_futile = run.steps_with(EffectKind::Fence).any(is_unanswered) && holds_up_failover(cx, now, run);
+    let compensate = run.is_undoing() && !is_futile;
     match compensate.then(|| next_to_undo(run, &cx.runs.relied_on)).flatten() {
         Some(index) => {
             let in_doubt = !is_in_effect(&run.steps[index].state);
@@ -49,6 +55,17 @@ pub(crate) fn drive_abort(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver
             false
         }
     }
+}
+
+/// True if the run is the switchover of an outage, and no database answers where it began. That may be the effect of its
+/// fences, so one call tries to lift them. If that gets no answer either, the region is lost, and each further call would
+/// keep the customers waiting for the failover. The decision lifts the fences if the region returns first.
+fn holds_up_failover(cx: &RunContext<'_>, now: Now, run: &RunLedger) -> bool {
+    let inputs = cx.inputs();
+    run.is_outage_switchover()
+        && Direction::named(cx.settings, inputs, &run.scenario).is_some_and(|direction| {
+            servers::Observed::new(inputs, now, direction).sources().all(|source| source.health() == Some(Health::Down))
+        })
 }
 
 fn drive_undo(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) -> bool {
@@ -131,7 +148,9 @@ pub(crate) fn on_undo_outcome(cx: &mut RunContext<'_>, now: Now, driver: &mut Dr
         }
     };
     let in_doubt = matches!(outcome, Applied::Unknown { .. });
-    if undoing.tries < MAX_UNDO_CALLS && (in_doubt || matches!(outcome, Applied::Refused { again: true, .. })) {
+    let may_help = (in_doubt && !holds_up_failover(cx, now, cx.journal.run(&driver.run)))
+        || matches!(outcome, Applied::Refused { again: true, .. });
+    if undoing.tries < MAX_UNDO_CALLS && may_help {
         driver.undo.current = Some(UndoAttempt { call: None, in_doubt, until: now.mono + RETRY_DELAY, ..undoing });
         return;
     }

@@ -194,13 +194,18 @@ pub(crate) fn objection_to_retry(
     let helps =
         |other: Choice| other.is_affordable() || (other.obstacle.is_none() && !member[ACTIVE].database.answers());
     let is_other_first = first.is_some_and(|first| first != to && helps(decision.choice(first)));
+    let has_target_failed = if may_have_promoted {
+        member[to].application == Application::Down
+    } else {
+        member[to].database == Database::Down
+    };
     if is_stay_best && member.serves(ACTIVE) {
         Some(RetryObjection::ActiveServes)
     } else if is_stay_best && decision.choice(to).obstacle == Some(Obstacle::Router) {
         Some(RetryObjection::RouterFails)
     } else if has_active_more && first == Some(ACTIVE) {
         Some(RetryObjection::ActiveHasMore)
-    } else if member[to].application == Application::Down && may_have_promoted && is_other_first {
+    } else if has_target_failed && is_other_first {
         Some(RetryObjection::TargetFails(to))
     } else {
         None

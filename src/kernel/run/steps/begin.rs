@@ -7,8 +7,8 @@ use crate::decide::regions::following::wrong_region;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::{
-    Alert, AlertCause, AlertKey, Health, HumanDuration, MonoTime, NoticeKind, Now, Phase, Reference, StepEnd,
-    StepGuard, StepName, Work,
+    Alert, AlertCause, AlertKey, Health, HumanDuration, MonoTime, NoticeKind, Now, Phase, ProbeName, Reference,
+    StepEnd, StepGuard, StepName, WallTime, Work,
 };
 use crate::notify::context::Emitter;
 use crate::plan::ancestors_by_distance;
@@ -17,7 +17,7 @@ use crate::run::state::activity::ActivityState;
 use crate::run::state::driver::Driver;
 use crate::run::steps::call::dispatch_call;
 use crate::run::steps::conditions::{StepDisposition, step_disposition};
-use crate::run::steps::end::{done, end_step, fail_step, stop_step};
+use crate::run::steps::end::{done, end_step, fail_step, stop_step, time_out};
 use crate::run::steps::retry::time_limit;
 use crate::wording::steps::{Restore, Skip, StepEvidence, StepFailure, WrongServer, unrendered_message, with_sources};
 use crate::wording::{Due, Prompt, RunFact};
@@ -226,9 +226,25 @@ pub(crate) fn drive_verify_probe(
         }
         None if is_expired => {
             let reason = StepFailure::ProbeNotHeld { probe: &probe, cause }.to_string();
-            fail_step(cx, now, driver, index, reason);
+            // While customers wait for this probe, an application that comes up late lets the move go on.
+            let run = cx.journal.run(&driver.run);
+            let is_declared = cx.settings.scenario(&run.scenario).is_some_and(|scenario| scenario.regions.is_some());
+            if is_declared && run.counts() && !run.is_recovered() && (run.has_outage() || run.has_begun_move()) {
+                time_out(cx, now, driver, index, Phase::Verify, reason);
+            } else {
+                fail_step(cx, now, driver, index, reason);
+            }
             true
         }
         None => false,
     }
+}
+
+/// True if the probe of a stopped step has been seen up since the stop.
+pub(crate) fn has_come_up(cx: &RunContext<'_>, now: Now, probe: &ProbeName, stopped_at: Option<WallTime>) -> bool {
+    cx.monitor.detector(probe).is_some_and(|probe| {
+        probe.health() == Some(Health::Up)
+            && !probe.in_doubt()
+            && Some(probe.seen()) > stopped_at.map(|at| now.mono_of(at))
+    })
 }

@@ -7,12 +7,13 @@ use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::StepState;
 use crate::model::indexes::StepIndex;
 use crate::model::{
-    Applied, Blocker, CallId, CallOutcome, JournalEntry, Now, Observed, Phase, Repeat, StepEnd, Verified,
+    Applied, Blocker, CallId, CallOutcome, JournalEntry, Now, Observed, Phase, Repeat, StepEnd, Verified, Work,
 };
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 use crate::run::state::activity::{ActivityState, CALL_GRACE, ObservedChange};
 use crate::run::state::driver::Driver;
+use crate::run::steps::begin::has_come_up;
 use crate::run::steps::call::dispatch_call;
 use crate::run::steps::end::{cancel_managed_switchover, done, end_step, fail_step, resume_step, stop_step, time_out};
 use crate::run::steps::retry::{backoff, is_out_of_attempts, response_deadline};
@@ -252,8 +253,15 @@ fn reason_of(outcome: &Applied) -> &str {
 pub(crate) fn recheck_target(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex) {
     let run = cx.journal.run(&driver.run);
     let is_due = !cx.is_suspended(&run.id) && now.wall.since(run.started) < MAX_AUTO_RESUME_AGE;
-    let activity = &mut driver.steps[index];
     let recheck = if is_due { run.recheck_phase(index) } else { None };
+    if let (Some(_), Work::VerifyProbe { probe, .. }) = (recheck, &run.plan.steps[index].work) {
+        let is_up = has_come_up(cx, now, probe, run.steps[index].changed);
+        if is_up && !run.is_stopped(index) && resume_step(cx, now, driver, index, Resumption::TargetAnswers) {
+            driver.steps[index].has_resumed = true;
+        }
+        return;
+    }
+    let activity = &mut driver.steps[index];
     match (recheck, &activity.state) {
         (None, _) => activity.state = ActivityState::Idle,
         (Some(_), ActivityState::Calling { until, .. }) if now.mono < *until + CALL_GRACE => {}

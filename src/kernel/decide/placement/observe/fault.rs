@@ -94,10 +94,24 @@ fn is_standby_healthy(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) ->
 pub(crate) fn unproven_benefit(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Option<UnprovenBenefit> {
     let direction = Direction::at(inputs.settings, index)?;
     let incident = inputs.ledger.open_incident(&direction.scenario.name)?;
-    if !is_application_failure(inputs, now, direction, incident) || is_standby_healthy(inputs, now, direction) {
+    if !is_application_failure(inputs, now, direction, incident)
+        || is_standby_healthy(inputs, now, direction)
+        || follows_failed_switchover(inputs, direction, incident)
+    {
         return None;
     }
     Some(UnprovenBenefit { active: direction.pair.from.clone(), standby: direction.pair.to.clone() })
+}
+
+/// True if the outage is what a planned move from the direction's `to` has left behind. The rest of the unit has arrived,
+/// so that move could not be undone. The application worked there until we stopped it, which speaks for the way back.
+fn follows_failed_switchover(inputs: Inputs<'_>, direction: Direction<'_>, incident: &Incident) -> bool {
+    let Some(way_here) = direction.reversed(inputs.settings, inputs) else { return false };
+    let runs = inputs.ledger.runs.newest(None);
+    let mut recent = runs.take_while(|run| incident.opened.since(run.started) <= direction.scenario.rto.get());
+    recent
+        .find(|run| run.scenario == way_here.scenario.name && run.is_planned_switchover())
+        .is_some_and(|run| run.is_superseded() && run.may_have_promoted())
 }
 
 /// Returns the time at which the standby's application recovered, if it failed during the same outage and the databases
