@@ -13,6 +13,7 @@ use kernel::Engine;
 use kernel::model::time_format::format_span;
 use kernel::model::{Cause, CauseKind, Health, Now, ProbeName, Readiness, ScenarioSettings, ServiceName, Settings};
 use kernel::plan::layout::DaemonPlace;
+use kernel::report::part_names::system_title;
 use kernel::report::protection::{BrokenClaims, Protection};
 use kernel::report::view::{Claim, ClaimState, ClaimView, ScenarioView, ServiceClaims, StatusView};
 use kernel::wording::list_names;
@@ -207,7 +208,8 @@ impl<'a> Knowledge<'a> {
             Some(system) => (
                 NotProved,
                 format!(
-                    "the two sides of `{system}` are not compared; if you keep them alike: readiness.accepts = [\"{}\"]",
+                    "the two sides of {} are not compared; if you keep them alike: readiness.accepts = [\"{}\"]",
+                    system_title(system),
                     accepted(system)
                 ),
             ),

@@ -8,6 +8,7 @@ use crate::model::{Importance, Notice, NoticeKind, Now, RunId, Settings, Situati
 use crate::notify::inputs::NotifyInputs;
 use crate::notify::receivers::{default_receivers, incident_receivers, is_customer_facing};
 use crate::notify::situation::summarize;
+use crate::report::part_names::line_for_page;
 use crate::wording::names::timeline_line;
 use crate::wording::{About, Headline};
 
@@ -39,7 +40,9 @@ pub(crate) fn build_notice(
         severity: about.map(|incident| incident.severity.clone()),
         incident: about.map(|incident| incident.id.clone()),
         run: about.and_then(|incident| incident.run.clone()),
-        body: about.map(|incident| format_timeline(now, incident)).unwrap_or_default(),
+        body: about
+            .map(|incident| format_timeline(now, incident, inputs.ledger.newest_run_of(incident)))
+            .unwrap_or_default(),
         routes,
         situation,
         ..Notice::for_daemon(now.wall, kind, importance, subject)
@@ -83,14 +86,18 @@ fn is_repeated(inputs: NotifyInputs<'_>, kind: NoticeKind, incident: &Incident) 
     }
 }
 
-/// Formats the newest lines of an incident's timeline.
-fn format_timeline(now: Now, incident: &Incident) -> String {
-    let from = incident.timeline.len().saturating_sub(12);
-    let lines: Vec<String> = incident.timeline[from..]
-        .iter()
-        .map(|(at, line)| (format_clock_seconds(now.wall, *at), timeline_line(line, incident.service(None))))
-        .map(|(at, line)| format!("{at} {}", text::escape_line(&line)))
-        .collect();
+/// Formats the newest lines of an incident's timeline. `run` gives the steps their titles.
+fn format_timeline(now: Now, incident: &Incident, run: Option<&RunLedger>) -> String {
+    let newest = incident.timeline.iter().rev().filter_map(|(at, line)| {
+        let line = timeline_line(line, incident.service(None));
+        let line = match run.filter(|run| run.started <= *at) {
+            Some(run) => line_for_page(&run.scenario, &run.plan, line)?,
+            None => line,
+        };
+        Some(format!("{} {}", format_clock_seconds(now.wall, *at), text::escape_line(&line)))
+    });
+    let mut lines: Vec<String> = newest.take(12).collect();
+    lines.reverse();
     lines.join("\n")
 }
 

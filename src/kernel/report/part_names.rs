@@ -2,7 +2,7 @@
 //!
 //! Their IDs are a verb and the label of a part. Commands take the IDs, and a name that a user wrote stays as it is.
 
-use crate::model::{PlanName, ScenarioName};
+use crate::model::{Plan, PlanName, ScenarioName};
 use crate::report::view::{ProbeView, RunView, StepStateView, StepView};
 use crate::wording::names::{Generated, Procedure};
 
@@ -68,9 +68,17 @@ fn part_title(label: &str) -> Option<String> {
     let (kind, number) = label.split_once('-').map_or((label, None), |(kind, number)| (kind, Some(number)));
     let (_, title) = KINDS.iter().find(|(name, _)| *name == kind)?;
     match number {
-        Some(number) => number.parse::<u8>().ok().map(|number| format!("{title} {number}")),
+        Some(number) => {
+            number.parse::<u8>().ok().map(|number| format!("{} {number}", title.trim_start_matches("the ")))
+        }
         None => Some((*title).to_owned()),
     }
+}
+
+/// Returns the name of a provider, such as `Auto Scaling` for `autoscaling`.
+pub fn system_title(system: &str) -> String {
+    // The steps of a process run commands.
+    part_title(if system == "exec" { "process" } else { system }).unwrap_or_else(|| format!("`{system}`"))
 }
 
 /// Returns what a step does, and where.
@@ -86,6 +94,28 @@ pub fn title_of(scenario: &ScenarioName, plan: &PlanName, step: &str, target: &s
         None => Generated::of_run(scenario, plan).map(|generated| generated.procedure),
     };
     procedure.and_then(|procedure| describe(procedure, step, target)).unwrap_or_else(|| step.to_owned())
+}
+
+/// Words a line of a timeline about a declared service's run. Returns `None` if the lines around it say the same.
+pub(crate) fn line_for_page(scenario: &ScenarioName, plan: &Plan, line: String) -> Option<String> {
+    if Generated::of_run(scenario, &plan.name).is_none() {
+        return Some(line);
+    }
+    if line == "decision: act" || line.starts_with("decision: running: ") {
+        return None;
+    }
+    if let Some((id, rest)) = line.strip_prefix("run ").and_then(|rest| rest.split_once(" started, "))
+        && let Some((reason, _)) = rest.rsplit_once(", epoch ")
+    {
+        return Some(format!("run {id} has started ({reason})"));
+    }
+    let Some((id, news)) = line.strip_prefix("step ").and_then(|rest| rest.split_once(": ")) else { return Some(line) };
+    let action = plan.steps.iter().find(|step| step.name.as_str() == id).and_then(|step| step.work.action());
+    let title = title_of(scenario, &plan.name, id, action.map_or("", |spec| spec.target.as_str()));
+    if title == id {
+        return Some(line);
+    }
+    (news != "applying, attempt 1").then(|| format!("{title}: {news}"))
 }
 
 /// Returns the change and the region of a resize, which runs as `shop@stop-east`.
@@ -139,7 +169,12 @@ pub fn awaited_region<'a>(run: &'a RunView, step: &StepView) -> Option<&'a str> 
 
 /// Returns the part that a probe of this service watches, for a place that names the region.
 pub fn probe_title(probe: &ProbeView, service: &str) -> Option<String> {
-    let label = probe.name.as_str().strip_prefix(service)?.strip_suffix(probe.region.as_ref()?.as_str())?;
+    probe_title_in(probe, service, probe.region.as_ref()?.as_str())
+}
+
+/// Like [`probe_title`], for a probe that does not count towards the health of its region, such as that of a process.
+pub fn probe_title_in(probe: &ProbeView, service: &str, region: &str) -> Option<String> {
+    let label = probe.name.as_str().strip_prefix(service)?.strip_suffix(region)?;
     part_title(label.strip_prefix('-')?.strip_suffix('-')?)
 }
 

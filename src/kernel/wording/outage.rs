@@ -250,9 +250,9 @@ impl OutageFact<'_> {
                 "two primaries: {first} and {second} both accept writes, and what goes to one is missing on the other; \
                  fence one of them now"
             ),
-            Self::OldPrimaryReturned { active, returned } => format!(
-                "two primaries: {returned} has returned and accepts writes beside {active}; its `fence` plan stops that"
-            ),
+            Self::OldPrimaryReturned { active, returned } => {
+                format!("two primaries: {returned} has returned and accepts writes beside {active}; it is being fenced")
+            }
             Self::OnePrimary => "one primary again".to_owned(),
             Self::LossUnderpredicted { predicted, measured } => format!(
                 "more was lost than predicted ({predicted}): {measured}; keep the old primary until you have inspected it"

@@ -140,7 +140,7 @@ fn window_pages_for_two_primaries_only_if_clients_write_to_both() {
     case.restart(A);
     case.run_for(40);
     assert_eq!(case.pages(""), pages, "{}", case.trace());
-    assert!(!case.has_notice("`fence` plan stops that"), "{}", case.trace());
+    assert!(!case.has_notice("it is being fenced"), "{}", case.trace());
     case.database(SHOP, A, "takes test writes");
     case.run_for(20);
     assert_eq!(case.pages("A maintenance window is open, so neither is fenced"), 1, "{}", case.trace());
@@ -264,4 +264,15 @@ fn deadline_that_is_shown_leaves_time_for_the_ttl() {
     case.expect(30, |case| case.pages("failoverd approve") == 1);
     let shown = case.status().requests[0].until.expect("a deadline");
     assert_eq!(case.deadline().since(shown), Duration::from_secs(1), "the link works until `on_no_answer` applies");
+}
+
+#[test]
+fn timeline_of_a_notice_has_the_titles_of_the_steps() {
+    let mut case = Case::new(Setup::default());
+    case.lose(A);
+    case.expect(30, |case| case.serves(SHOP, B));
+    case.run_for(10);
+    let bodies: String = case.notices().iter().map(|notice| notice.body.as_str()).collect();
+    assert!(bodies.contains("promote PostgreSQL in b: done") && bodies.contains("has started (automatic)"), "{bodies}");
+    assert!(!bodies.contains("step promote-") && !bodies.contains("attempt 1"), "{bodies}");
 }
