@@ -107,6 +107,20 @@ pub(crate) fn without_credentials(text: &str) -> String {
     plain
 }
 
+/// What a reprotect has found on a former primary.
+#[derive(PartialEq)]
+pub(crate) enum Stranded<'a> {
+    Nothing,
+    /// The line that describes them.
+    Writes(&'a str),
+}
+
+/// Returns `None` for a line about anything else.
+pub(crate) fn stranded(line: &str) -> Option<Stranded<'_>> {
+    let found = captures("Writes that only * had: * (run *)", line)?;
+    Some(if found[1] == "none" { Stranded::Nothing } else { Stranded::Writes(line) })
+}
+
 /// Returns the sentence for a line. A line without a rule is only capitalized. `title` gives the title of a step's ID.
 pub(crate) fn sentence(line: &str, title: impl Fn(&str) -> Option<String>) -> (Kind, String) {
     let by_rule = RULES.iter().find_map(|(pattern, kind, template)| {

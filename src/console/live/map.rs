@@ -11,7 +11,7 @@ use super::fleet::{Service, State};
 use super::inputs::Inputs;
 use kernel::model::time_format::format_span;
 use kernel::model::{Health, RegionName, Role};
-use kernel::report::part_names::probe_title;
+use kernel::report::part_names::{probe_title, probe_title_in};
 use kernel::report::view::{ProbeView, StandbyState};
 
 /// The tiles in a row, and the size of a tile's slot in the units of the drawing.
@@ -301,8 +301,29 @@ fn region(
         edges: String::new(),
         cells: Vec::new(),
         omitted: 0,
-        probes: probes.into_iter().map(|probe| probe_line(cx, probe, shows_lag)).collect(),
+        probes: probes
+            .into_iter()
+            .map(|probe| probe_line(cx, probe, shows_lag))
+            .chain(process_lines(cx, name))
+            .collect(),
     }
+}
+
+/// Says which processes run in a region, on a page about one service.
+fn process_lines(cx: &Inputs<'_>, region: Option<&RegionName>) -> Vec<Line> {
+    let ([service], Some(region)) = (&cx.services[..], region) else { return Vec::new() };
+    let line = |probe: &ProbeView| {
+        let part = probe_title_in(probe, service.name, region.as_str())?;
+        let running = probe.facts.as_ref()?.figures.iter().find(|figure| figure.name == ProbeView::RUNNING)?;
+        let (tone, state) = match probe.health {
+            Health::Up if running.value > 0.0 => (Tone::Good, "runs"),
+            Health::Up if service.region == Some(region) => (Tone::Warn, "is stopped"),
+            Health::Up => (Tone::Good, "is stopped"),
+            Health::Down | Health::Unknown => (Tone::Warn, "cannot be checked"),
+        };
+        Some(Line::new(tone, format!("{part} {state}")))
+    };
+    cx.status.probes.iter().filter(|probe| probe.region.is_none()).filter_map(line).take(MAX_PARTS).collect()
 }
 
 fn probe_line(cx: &Inputs<'_>, probe: &ProbeView, shows_lag: bool) -> Line {

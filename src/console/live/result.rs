@@ -3,6 +3,7 @@
 use super::elements::{Line, Tone, common_value, format_services};
 use super::fleet::{Service, State};
 use super::inputs::{Inputs, names};
+use crate::report::sentences::{Stranded, stranded};
 use kernel::model::time_format::{format_span, format_whole_seconds};
 use kernel::report::view::{RunView, StandbyState};
 
@@ -34,11 +35,11 @@ pub(super) fn lines(cx: &Inputs<'_>) -> Vec<Line> {
     let is_partial = runs.len() < moved.len();
     let scope = format!("Time and loss are those of {} of them. The report has all.", runs.len());
     let scope = is_partial.then(|| Line::new(Tone::Warn, scope));
-    [Line::new(Tone::Good, place), loss(&runs)].into_iter().chain(scope).chain(next(&moved)).collect()
+    [Line::new(Tone::Good, place), loss(cx, &runs)].into_iter().chain(scope).chain(next(&moved)).collect()
 }
 
 /// A loss is only known once the old primary has been compared with the new one.
-fn loss(runs: &[&RunView]) -> Line {
+fn loss(cx: &Inputs<'_>, runs: &[&RunView]) -> Line {
     let mut lost = runs.iter().flat_map(|run| &run.measured_loss).filter(|divergence| !divergence.is_none());
     if let Some(first) = lost.next() {
         let more = match lost.count() {
@@ -47,8 +48,21 @@ fn loss(runs: &[&RunView]) -> Line {
         };
         return Line::new(Tone::Bad, format!("Lost: {} that only the old primary had{more}.", first.writes));
     }
-    // Each database of a service is compared by itself.
-    if runs.iter().all(|run| run.measured_loss.len() >= run.replication.len().max(1)) {
+    let found_by_reprotect = |run: &RunView| {
+        let incident = run.incident.as_ref().and_then(|id| cx.snapshot.incident(id));
+        incident.into_iter().flat_map(|incident| &incident.timeline).filter_map(|line| stranded(&line.text))
+    };
+    let mut found = runs.iter().flat_map(|run| found_by_reprotect(run));
+    if let Some(Stranded::Writes(line)) = found.find(|found| *found != Stranded::Nothing) {
+        let more = if runs.len() > 1 { " The report has the other services." } else { "" };
+        return Line::new(Tone::Warn, format!("{line}.{more}"));
+    }
+    // Each database of a service is compared by itself. A reprotect says "none" even if it could count only one of them.
+    let is_compared = |run: &&RunView| {
+        run.measured_loss.len() >= run.replication.len().max(1)
+            || (run.replication.len() <= 1 && found_by_reprotect(run).next().is_some())
+    };
+    if runs.iter().all(is_compared) {
         return Line::new(
             Tone::Good,
             "Nothing was lost: the old primary has been compared with the new one.".to_owned(),

@@ -385,3 +385,27 @@ fn result_of_a_failover_is_shown_in_place_of_its_clean_up() {
     assert_in_order(&text(&live), &["Result of the failover", "It was down for 42 s.", "Waiting for us-west-2"]);
     assert!(!text(&live).contains("0 of") && !labels(&live).contains(&"Abort"), "{}", text(&live));
 }
+
+#[test]
+fn result_of_a_failover_has_what_the_reprotect_found() {
+    let result_after = |line: &str| {
+        let (mut status, mut incident) = (declared(StandbyState::Down), sample::incident());
+        incident.timeline[0].text = line.to_owned();
+        let failover = RunView {
+            scenario: "shop-east-to-west".into(),
+            plan: "shop-failover-east-to-west".into(),
+            incident: Some(incident.id.clone()),
+            ended: Some(ago(20)),
+            result: Some(kernel::model::RunResult::Done),
+            measured_loss: Vec::new(),
+            ..sample::run()
+        };
+        (status.placements[0].moved_by, status.placements[0].since) = (Some(failover.id.clone()), Some(ago(20)));
+        let records = Records { runs: vec![failover], incidents: vec![incident], ..Records::default() };
+        let live = view_with("/", status, records, Role::Approver, None);
+        text(&Live { timeline: Vec::new(), ..live })
+    };
+    assert!(!result_after("first failed check").contains("Nothing was lost"));
+    assert!(result_after("Writes that only east had: none (run RUN-2)").contains("Nothing was lost"));
+    assert!(result_after("Writes that only east had: 3 commands, not saved (run RUN-2)").contains("3 commands"));
+}
