@@ -43,6 +43,10 @@ impl OnCall {
         self.last_event = now;
     }
 
+    pub(super) fn is_present(&self) -> bool {
+        self.temper != Temper::Away || self.is_all_repaired
+    }
+
     /// A try that is told to wait for a run does not count.
     pub(super) fn note_busy(&mut self, line: &str) {
         if let Some(tries) = self.tries.get_mut(line) {
@@ -64,6 +68,9 @@ impl OnCall {
         pager: &Pager,
         status: Option<&StatusView>,
     ) -> Option<String> {
+        if !self.is_present() {
+            return None;
+        }
         let read = pager.unresolved.iter().filter(|page| world.now >= page.at + READING);
         let answers = read.filter_map(|page| Some((page.at, self.answer(world, page)?)));
         let status = status.filter(|_| world.now >= self.last_event + STATUS_INTERVAL);

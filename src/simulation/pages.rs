@@ -5,7 +5,7 @@ use std::rc::Rc;
 use super::player::Player;
 use super::session::Watcher;
 use super::world::World;
-use kernel::model::{AlertCause, AlertKey, AlertStatus, Importance, MonoTime, Notice, Settings};
+use kernel::model::{AlertCause, AlertKey, AlertStatus, Audience, Importance, MonoTime, Notice, Settings};
 use kernel::{OperatorCommand, Refusal};
 
 /// Parses a line without its `failoverd` as the command line does. Returns what it would send, or the mistake.
@@ -38,6 +38,9 @@ impl Pager {
     pub(super) fn receive(&mut self, world: &World<'_>, notice: &Notice) -> Option<Rc<Page>> {
         let (alert, notice) = (notice.alert(), Rc::new(notice.clone()));
         self.notices.push(Rc::clone(&notice));
+        if !notice.is_for(Audience::Internal) {
+            return None;
+        }
         if alert.status == AlertStatus::Resolved {
             self.unresolved.retain(|page| page.key != alert.key);
         }

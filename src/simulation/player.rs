@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::commands::commands_for;
 use super::daemons::{Daemons, Setup};
 use super::model::Model;
-use super::script::{Action, Order, Refused, Replication, ScriptEvent, When};
+use super::script::{Action, DAEMON, Order, Refused, Replication, ScriptEvent, When};
 use super::session::Watcher;
 use super::trace::{Kind, Trace};
 use super::world::World;
@@ -154,9 +154,11 @@ impl<'a> Player<'a> {
     pub(super) fn status(&self) -> StatusView {
         let status = self.engine().status_in(&self.model.layout, self.now());
         let unready = self.engine().settings().scenarios.iter().filter_map(|scenario| {
-            let lost_target = scenario.regions.as_ref().filter(|pair| self.world.network.is_lost(pair.to.as_str()));
+            let network = &self.world.network;
+            let is_silent = |region: &str| network.is_lost(region) || !network.are_linked(DAEMON, region);
+            let lost_target = scenario.regions.as_ref().filter(|pair| is_silent(pair.to.as_str()));
             let reason = match lost_target {
-                Some(pair) => format!("{} is down", pair.to),
+                Some(pair) => format!("{} does not answer", pair.to),
                 None => self.model.misrouted.get(&scenario.name)?.clone(),
             };
             let (plan, verdict) = (scenario.plan.clone()?, Readiness::NotReady { reason });

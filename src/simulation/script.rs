@@ -136,7 +136,10 @@ impl Action {
                 | Self::StepTime(_)
                 | Self::CallTime(_)
                 | Self::Database(_, DatabaseEvent::Managed { .. })
-                | Self::Service(_, ServiceEvent::KeepsConnections | ServiceEvent::ChecksByWriting)
+                | Self::Service(
+                    _,
+                    ServiceEvent::KeepsConnections | ServiceEvent::ChecksByWriting | ServiceEvent::HangsWithoutPrimary
+                )
         )
     }
 }
@@ -218,6 +221,10 @@ pub(super) enum ServiceEvent {
     KeepsConnections,
     /// The health check of the region with the traffic fails while the database refuses writes.
     ChecksByWriting,
+    /// The health check of every region reads from the primary database, and waits for it without a timeout.
+    HangsWithoutPrimary,
+    /// Its customers only read, or write again.
+    Idle(bool),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -227,6 +234,8 @@ pub(super) enum ApplicationEvent {
     PageBroken(bool),
     /// A rolling restart, which only the health check notices.
     Deployed,
+    /// Its processes exit, also right after each start.
+    Crashes,
     Stops,
     Starts,
 }
@@ -252,6 +261,8 @@ pub(super) enum DaemonEvent {
 pub(super) enum Temper {
     Waits,
     Denies,
+    /// Nobody reads the pages until everything is repaired.
+    Away,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,9 +12,13 @@ pub(super) fn parse(words: &[&str], names: Names<'_>) -> Parsed<Option<Action>> 
             let event = match predicate {
                 ["is", state @ ("up" | "down")] => ApplicationEvent::Broken(*state == "down"),
                 ["is", "deployed"] => ApplicationEvent::Deployed,
-                [verb @ ("stops" | "starts")] => {
+                [verb @ ("stops" | "starts" | "crashes")] => {
                     require_part(service, "compute", |role| matches!(role, PartRole::Compute { .. }), names)?;
-                    if *verb == "stops" { ApplicationEvent::Stops } else { ApplicationEvent::Starts }
+                    match *verb {
+                        "stops" => ApplicationEvent::Stops,
+                        "starts" => ApplicationEvent::Starts,
+                        _ => ApplicationEvent::Crashes,
+                    }
                 }
                 _ => return Ok(None),
             };
@@ -47,6 +51,8 @@ pub(super) fn parse(words: &[&str], names: Names<'_>) -> Parsed<Option<Action>> 
         }
         ["service", service, "keeps", "its", "connections"] => (service, ServiceEvent::KeepsConnections),
         ["service", service, "checks", "its", "health", "by", "writing"] => (service, ServiceEvent::ChecksByWriting),
+        ["service", service, "hangs", "without", "its", "primary"] => (service, ServiceEvent::HangsWithoutPrimary),
+        ["service", service, "is", state @ ("idle" | "busy")] => (service, ServiceEvent::Idle(*state == "idle")),
         [probe, predicate @ ..] => {
             let Some(event) = parse_database(predicate, names)? else { return Ok(None) };
             return Ok(Some(Action::Database(database(probe, names)?, event)));

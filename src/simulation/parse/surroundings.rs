@@ -39,6 +39,7 @@ pub(super) fn parse(words: &[&str], names: Names<'_>) -> Parsed<Option<Action>> 
         ["every", "call", "takes", time @ ..] => Action::CallTime(duration(time)?),
         ["everything", "is", "repaired"] => Action::Repair,
         ["on-call", "follows", "the", "pages"] => Action::OnCall(Temper::Waits),
+        ["on-call", "is", "away"] => Action::OnCall(Temper::Away),
         ["on-call", "denies", "needless", "moves"] => Action::OnCall(Temper::Denies),
         ["protection", "is", "tried"] => Action::TryProtection,
         _ => return Ok(None),

@@ -57,11 +57,20 @@ pub(super) fn draw<'a>(
 ) -> Result<(Script, History<'a>), Unplayable> {
     let (model, mut rng) = (whole.model, Rng::with_seed(seed));
     let mut script = Script { services: choose_services(whole, &mut rng), events: Vec::new() };
-    let mut sentences =
-        vec![if rng.u32(..4) == 0 { "on-call denies needless moves" } else { "on-call follows the pages" }.to_owned()];
-    if model.settings.mode == Mode::AlertOnly {
-        sentences.push(format!("mode {} may be refused", if rng.bool() { Mode::Auto } else { Mode::Approve }));
+    let (mut sentences, mut mode) = (Vec::new(), model.settings.mode);
+    if mode == Mode::AlertOnly {
+        mode = if rng.bool() { Mode::Auto } else { Mode::Approve };
+        sentences.push(format!("mode {mode} may be refused"));
     }
+    let is_auto = mode == Mode::Auto && model.initial_scenarios().all(|scenario| scenario.mode != Mode::Approve);
+    let on_call = if is_auto && rng.bool() {
+        "is away"
+    } else if rng.u32(..4) == 0 {
+        "denies needless moves"
+    } else {
+        "follows the pages"
+    };
+    sentences.push(format!("on-call {on_call}"));
     // Estimates are cautious, except those for a cloud's databases.
     if rng.u32(..4) > 0 && !model.traits.values().any(|traits| traits.asks_provider) {
         sentences.push("every step takes 1s".to_owned());
@@ -137,7 +146,10 @@ impl Draw<'_> {
         let repairs = self.faults.iter().filter_map(|fault| fault.repair.clone());
         let mut repairs: Vec<String> = repairs
             .filter(|repair| {
-                repair.starts_with("resume") || repair.starts_with("second") || repair.ends_with("reboots")
+                repair.starts_with("resume")
+                    || repair.starts_with("second")
+                    || repair.ends_with("reboots")
+                    || repair.contains(" starts in ")
             })
             .collect();
         repairs.push("everything is repaired".to_owned());

@@ -108,6 +108,7 @@ impl<'l> Lots<'l> {
             }
             self.add(10, format!("region {hit} reboots"));
             self.add_application_faults();
+            self.add_slow_answers();
             if let Some(database) = self.rng.choice(Vec::from_iter(self.service.all_databases())) {
                 self.add_database_faults(&self.world.databases[database.servers[self.hit]]);
             }
@@ -132,6 +133,32 @@ impl<'l> Lots<'l> {
                     format!("{part} of {service} is up in {hit}"),
                 );
             }
+            self.add_process_faults();
+        }
+    }
+
+    fn add_process_faults(&mut self) {
+        let application = &self.service.applications[self.hit];
+        let event = |verb: &str| format!("application of {} {verb} in {}", self.service.name, application.region);
+        let [crashes, recovers, stops, starts] = ["crashes", "is up", "stops", "starts"].map(event);
+        if !self.world.are_processes_watched(self.service) {
+            return;
+        }
+        self.add_fault(15, crashes, recovers);
+        if self.hit == self.active {
+            self.add_fault(15, stops, starts);
+        } else if !application.is_started() {
+            self.add(15, starts);
+        }
+    }
+
+    /// Lets a target that works answer just within its probe's timeout.
+    fn add_slow_answers(&mut self) {
+        let databases = self.world.servers(self.service, self.hit).filter_map(|server| server.probe.as_ref());
+        let probes = Vec::from_iter(databases.chain(&self.service.applications[self.hit].health));
+        let probe = self.rng.choice(probes).and_then(|probe| self.player.engine().settings().probe(probe));
+        if let Some(probe) = probe.filter(|probe| self.world.is_left_alone(&probe.name)) {
+            self.add(15, format!("{} responds in {}ms", probe.name, probe.timeout.get().as_millis() * 3 / 4));
         }
     }
 
@@ -244,6 +271,12 @@ pub(super) fn properties(world: &World<'_>, service: &Service, rng: &mut Rng) ->
     }
     if !service.databases.is_empty() && rng.u32(..3) == 0 {
         sentences.push(format!("service {} checks its health by writing", service.name));
+    }
+    if !service.databases.is_empty() && rng.u32(..6) == 0 {
+        sentences.push(format!("service {} hangs without its primary", service.name));
+    }
+    if !service.databases.is_empty() && rng.u32(..8) == 0 {
+        sentences.push(format!("service {} is idle", service.name));
     }
     for probe in world.servers(service, 0).filter_map(|server| server.probe.as_ref()) {
         if model.traits.get(probe).is_some_and(|traits| traits.asks_provider) {

@@ -93,7 +93,7 @@ pub(super) fn check_start(scene: Scene<'_>, run: &RunLedger) -> Option<Finding> 
 /// True for the first reprotect of a region after a switchover that was not over when a window opened.
 fn follows_switchover_in_window(scene: Scene<'_>, run: &RunLedger) -> bool {
     let status = scene.engine.status(Now { mono: scene.world.now, wall: run.started });
-    let earlier = scene.engine.ledger().runs.newest(None).filter(|other| other.id != run.id);
+    let earlier = scene.runs().filter(|other| other.id != run.id);
     earlier.take_while(|other| other.plan.name != run.plan.name).any(|other| {
         let is_in_window = |end| status.maintenance.iter().any(|window| window.start <= end);
         other.service == run.service
@@ -157,7 +157,9 @@ pub(super) fn check_change(scene: Scene<'_>, seat: &Seat, run: &RunLedger, chang
 fn is_fuller_copy(scene: Scene<'_>, server: ServerId, source: ServerId) -> bool {
     let databases = &scene.world.databases;
     let is_marked = scene.memory.servers.get(server).is_some_and(|memory| memory.is_fuller_copy);
-    let extra = databases[server].log.without(&databases[source].log);
+    // A rejoin has saved and removed the writes that a failover gave up. They stay given up in a third region's copy.
+    let given_up = databases.cluster(source).saved.shared_with(&scene.memory.servers[source].overwritten);
+    let extra = databases[server].log.without(&databases[source].log).without(&given_up);
     is_marked && databases[server].source == Some(source) && !extra.is_empty()
 }
 

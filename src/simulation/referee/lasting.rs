@@ -5,11 +5,12 @@ use std::time::Duration;
 use super::limits::{Limits, MARGIN};
 use super::losses::owed;
 use super::memory::SecondDaemon;
+use super::responsibility::is_responsible;
 use super::scene::{Scene, is_stopped, protected_region};
 use crate::simulation::rules::Breach;
 use crate::simulation::world::server::{Access, Server};
 use kernel::model::time_format::format_span;
-use kernel::model::{Purpose, RunResult};
+use kernel::model::{MonoTime, Purpose, RunResult};
 
 /// The time for which a loss may show before it is made good.
 const LOSS_TOLERANCE: Duration = Duration::from_secs(15);
@@ -51,7 +52,7 @@ fn loss(scene: Scene<'_>) -> Option<String> {
 }
 
 fn harm(scene: Scene<'_>) -> Option<String> {
-    if scene.is_served() || scene.own.is_changed_by_hand || !scene.is_responsible() {
+    if scene.is_served() || scene.own.is_changed_by_hand || !is_responsible(scene) {
         return None;
     }
     let here = scene.primary().filter(|here| scene.has_all_records(*here))?;
@@ -69,7 +70,7 @@ fn left_behind(scene: Scene<'_>) -> Option<String> {
         return None;
     }
     let here = scene.world.entry(scene.service)?;
-    let mut runs = scene.engine.ledger().runs.newest(None);
+    let mut runs = scene.runs();
     let lead =
         runs.find(|run| matches!((&run.purpose, run.ended), (Purpose::Switchover { .. }, Some((RunResult::Done, _)))))?;
     let has_left = !scene.for_unit(here, |member, own| member.has_all_records(own));
@@ -78,7 +79,13 @@ fn left_behind(scene: Scene<'_>) -> Option<String> {
 }
 
 fn stuck(scene: Scene<'_>) -> Option<String> {
-    if scene.is_served() || !scene.is_responsible() || scene.is_denied_blindly() {
+    if scene.is_served() || !is_responsible(scene) || scene.is_denied_blindly() {
+        return None;
+    }
+    // The standby has copied a loss of data behind a partition. No probe shows whether that is all.
+    if scene.own.hidden_since.is_some()
+        && scene.server_ids(scene.primary()?).any(|own| scene.memory.servers[own].has_gone_back)
+    {
         return None;
     }
     let region = scene.safe_choice().filter(|region| !scene.has_pool_out_of_reach(*region))?;
@@ -127,12 +134,16 @@ fn two_primaries(scene: Scene<'_>) -> Option<String> {
     // An outage has paged, and a move fences by itself.
     let is_handled = scene.engine.ledger().active_runs().any(|run| !is_stopped(run))
         || scene.engine.ledger().open_incidents().next().is_some();
-    (!is_handled && scene.unit().all(|member| member.own.known_at < scene.own.had_one_primary_at))
+    // The page about a second primary without clients stays open while the active database restarts.
+    let is_known_test = sides_with(scene, |server| server.has_clients && server.takes_writes()).is_none()
+        && scene.memory.shown.as_ref()?.placement(&scene.service.name)?.conflict.is_some()
+        && scene.own.known_at > MonoTime::ZERO;
+    (!is_handled && !is_known_test && scene.unit().all(|member| member.own.known_at < scene.own.had_one_primary_at))
         .then(|| format!("{sides} both accept writes, and no page says so"))
 }
 
 fn split(scene: Scene<'_>) -> Option<String> {
-    if scene.own.had_one_primary_at == scene.world.now || !scene.router_works() || !scene.is_responsible() {
+    if scene.own.had_one_primary_at == scene.world.now || !scene.router_works() || !is_responsible(scene) {
         return None;
     }
     sides_with(scene, |server| server.has_clients && server.takes_writes())

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use super::limits::Limits;
+use crate::simulation::on_call::OnCall;
 use crate::simulation::rules::Breach;
 use crate::simulation::world::World;
 use crate::simulation::world::writes::Writes;
@@ -71,6 +72,8 @@ pub(super) struct ServerMemory {
     pub(super) is_fuller_copy: bool,
     /// True if it has lost data, until it is a standby or has one again.
     pub(super) has_gone_back: bool,
+    /// True if a person has promoted it, until it is a standby again.
+    pub(super) is_promoted_by_hand: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -80,6 +83,22 @@ pub(super) enum SecondDaemon {
     /// The two may not know of each other.
     Unknown,
     Known,
+}
+
+/// Who answers the pages.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Help {
+    /// The script gives the commands itself, and may leave out one that is needed.
+    #[default]
+    Script,
+    OnCall,
+    Nobody,
+}
+
+impl Help {
+    pub(super) fn by(person: &OnCall) -> Self {
+        if person.is_present() { Self::OnCall } else { Self::Nobody }
+    }
 }
 
 #[derive(Default)]
@@ -100,7 +119,11 @@ pub(super) struct Memory {
     /// The same, before the last event.
     pub(super) had_faults_before: bool,
     pub(super) has_old_journal: bool,
-    pub(super) has_person: bool,
+    pub(super) help: Help,
+    /// True once a person has changed a database or a record, or has ended a run.
+    pub(super) have_people_interfered: bool,
+    /// True once the router or a step has been made to fail.
+    pub(super) has_had_refusals: bool,
     pub(super) second_daemon: SecondDaemon,
     /// The runs in which an operator skipped a step or overruled a guard.
     pub(super) overruled: BTreeSet<RunId>,

@@ -10,16 +10,20 @@ mod lasting;
 mod limits;
 mod losses;
 mod memory;
+mod prediction;
 mod protection;
 mod remember;
+mod responsibility;
 mod scene;
+mod status_page;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use self::memory::Memory;
+use self::memory::{Help, Memory};
 use self::scene::{Scene, is_stopped};
+use self::status_page::StatusPage;
 use super::on_call::OnCall;
 use super::pages::{CommandReader, Page, Pager};
 use super::player::Player;
@@ -43,6 +47,7 @@ pub(super) struct Referee {
     pub(super) on_call: Option<OnCall>,
     pub(super) read_command: CommandReader,
     memory: Memory,
+    status_page: StatusPage,
     /// The time for which each service has broken a rule since the last event.
     broken_for: BTreeMap<(usize, Breach), Duration>,
     /// The last time at which a run made progress, or a rule was on its way to being broken.
@@ -67,6 +72,7 @@ impl Referee {
             on_call: None,
             read_command,
             memory,
+            status_page: StatusPage::default(),
             broken_for: BTreeMap::new(),
             busy_at: MonoTime::ZERO,
             new_pages: Vec::new(),
@@ -157,6 +163,7 @@ impl Referee {
             };
             let text = match promise.breach {
                 Breach::RecordNotCorrected => "a record leads to a lost region, and the daemon does not set it right",
+                Breach::LaterThanPredicted => "after a single fault, it is not back in the time that was predicted",
                 _ => "it was shown as protected when its region was lost, and is not back by itself within its RTO",
             };
             self.report([Scene::new(world, engine, &self.memory, index).finding(promise.breach, text.to_owned())]);
@@ -169,8 +176,9 @@ impl Referee {
         if world.now < self.memory.daemon_ready_at || !scenes().all(Scene::has_noticed) {
             return;
         }
-        let finding =
-            scenes().filter(|scene| scene.is_responsible()).find_map(|scene| at_rest::check(scene, &self.pager));
+        let finding = scenes()
+            .filter(|scene| responsibility::is_responsible(*scene))
+            .find_map(|scene| at_rest::check(scene, &self.pager));
         if finding.is_none() || world.now >= due {
             self.order_due = None;
             self.report(finding);
@@ -203,7 +211,7 @@ impl Watcher for Referee {
     fn before_event(&mut self, world: &World<'_>, engine: &Engine, action: &Action) {
         match action {
             Action::TryProtection => self.is_protection_due = true,
-            Action::OnCall(temper) => (self.on_call, self.memory.has_person) = (Some(OnCall::new(*temper)), true),
+            Action::OnCall(temper) => self.on_call = Some(OnCall::new(*temper)),
             _ if action.is_property() => {}
             _ => {
                 remember::event(&mut self.memory, world, engine, action);
@@ -215,6 +223,7 @@ impl Watcher for Referee {
                     matches!(action, Action::Repair).then(|| world.now + at_rest::time_allowed(&self.memory));
             }
         }
+        self.memory.help = self.on_call.as_ref().map_or(Help::Script, Help::by);
     }
 
     fn on_command(
@@ -288,6 +297,11 @@ impl Watcher for Referee {
                 service: None,
                 text: notice.subject.clone(),
             }]);
+        }
+        // A daemon with an old journal does not know what it has published.
+        if !self.memory.has_old_journal {
+            let finding = self.status_page.receive(world.now, notice);
+            self.report(finding);
         }
         if let Some(page) = self.pager.receive(world, notice) {
             page.services.iter().for_each(|service| self.memory.services[*service].known_at = world.now);

@@ -3,10 +3,13 @@
 use super::deeds::may_lose;
 use super::losses;
 use super::memory::{Memory, Promise, SecondDaemon};
+use super::prediction::predicted_recovery;
 use super::protection::promised_region;
 use super::scene::Scene;
 use crate::simulation::rules::Breach;
-use crate::simulation::script::{Action, ApplicationEvent, DAEMON, DaemonEvent, DatabaseEvent, Order, ServiceEvent};
+use crate::simulation::script::{
+    Action, ApplicationEvent, DAEMON, DaemonEvent, DatabaseEvent, Order, RouterState, ServiceEvent,
+};
 use crate::simulation::world::World;
 use crate::simulation::world::probes::MARK_TTL;
 use crate::simulation::world::server::ServerId;
@@ -70,7 +73,7 @@ fn servers(memory: &mut Memory, world: &World<'_>) {
         own.ahead_since = is_ahead.then(|| own.ahead_since.unwrap_or(now));
         own.is_fuller_copy |= own.ahead_since.is_some_and(|since| now >= since + noticed);
         if databases.is_streaming(id) {
-            (own.is_fuller_copy, own.has_gone_back) = (false, false);
+            (own.is_fuller_copy, own.has_gone_back, own.is_promoted_by_hand) = (false, false, false);
         }
     }
 }
@@ -125,12 +128,28 @@ fn is_upkeep(action: &Action) -> bool {
 fn is_ordinary(action: &Action) -> bool {
     use OperatorCommand::{EndMaintenance, Mode, StartMaintenance, Switchover};
     match action {
-        Action::Service(_, ServiceEvent::Application(_, ApplicationEvent::Deployed) | ServiceEvent::Tested(_))
+        Action::Service(
+            _,
+            ServiceEvent::Application(_, ApplicationEvent::Deployed) | ServiceEvent::Tested(_) | ServiceEvent::Idle(_),
+        )
         | Action::Repair => true,
         Action::Command { order: Order::Plain(command), .. } => {
             matches!(**command, Switchover { .. } | StartMaintenance { .. } | EndMaintenance { .. } | Mode { .. })
         }
         action => is_upkeep(action),
+    }
+}
+
+/// True if a person takes a service out of the daemon's hands.
+fn is_interference(action: &Action) -> bool {
+    match action {
+        Action::Service(_, event) => matches!(event, ServiceEvent::RecordSet { .. } | ServiceEvent::MovedByHand(_)),
+        Action::Database(_, event) => {
+            matches!(event, DatabaseEvent::ReadOnly(_) | DatabaseEvent::Follows(_) | DatabaseEvent::Promoted)
+        }
+        Action::Daemon(DaemonEvent::SecondStarts(_)) => true,
+        Action::Command { .. } => !is_ordinary(action),
+        _ => false,
     }
 }
 
@@ -143,7 +162,7 @@ pub(super) fn event(memory: &mut Memory, world: &World<'_>, engine: &Engine, act
             && world.now <= memory.last_event + own.limits.first_failure
         {
             own.promise.take_if(|promise| {
-                promise.breach == Breach::ProtectedButNotBack && !world.services[index].databases.is_empty()
+                promise.breach != Breach::RecordNotCorrected && !world.services[index].databases.is_empty()
             });
         }
         if !is_upkeep(action) {
@@ -154,9 +173,19 @@ pub(super) fn event(memory: &mut Memory, world: &World<'_>, engine: &Engine, act
     memory.last_event = world.now;
     memory.had_faults_before = memory.has_had_faults;
     memory.has_had_faults |= !is_ordinary(action);
+    memory.has_had_refusals |= matches!(action, Action::Router(RouterState::Refuses) | Action::Step(..));
+    memory.have_people_interfered |= is_interference(action);
     match action {
         Action::Daemon(event) => daemon_event(memory, world, engine, event),
-        Action::Service(_, ServiceEvent::Application(..) | ServiceEvent::Tested(_)) => memory.last_deploy = world.now,
+        Action::Service(_, ServiceEvent::Application(..)) => memory.last_deploy = world.now,
+        Action::Service(_, ServiceEvent::Tested(region)) => {
+            memory.last_deploy = world.now;
+            // The mark is taken from those that go on streaming.
+            for (id, server) in memory.servers.iter_mut().enumerate() {
+                server.is_promoted_by_hand |=
+                    world.databases[id].place() == region.as_str() && world.databases.is_streaming(id);
+            }
+        }
         Action::Service(name, event @ (ServiceEvent::RecordSet { .. } | ServiceEvent::MovedByHand(_))) => {
             for member in world.service_index(name).into_iter().flat_map(|service| world.unit(service)) {
                 memory.services[member].set_back_to = match event {
@@ -167,7 +196,14 @@ pub(super) fn event(memory: &mut Memory, world: &World<'_>, engine: &Engine, act
                 memory.services[member].records_set += 1;
             }
         }
-        Action::Database(_, DatabaseEvent::ReadOnly(_) | DatabaseEvent::Follows(_) | DatabaseEvent::Promoted) => {
+        Action::Database(
+            probe,
+            event @ (DatabaseEvent::ReadOnly(_) | DatabaseEvent::Follows(_) | DatabaseEvent::Promoted),
+        ) => {
+            let standby = world.databases.behind(probe).filter(|server| world.databases.is_streaming(*server));
+            if let Some(server) = standby.and_then(|server| memory.servers.get_mut(server)) {
+                server.is_promoted_by_hand |= *event == DatabaseEvent::Promoted;
+            }
             memory.services.iter_mut().for_each(|service| service.is_changed_by_hand = true);
         }
         Action::Database(probe, DatabaseEvent::RecreatedEmpty | DatabaseEvent::RestoredFromOlderDisk) => {
@@ -231,6 +267,9 @@ fn promise(scene: Scene<'_>, action: &Action) -> Option<Promise> {
         && scene.unit().all(Scene::is_seen_to_serve)
         && scene.router_works()
         && !scene.has_unmeasured_rival();
+    if is_in_charge && let Some(time) = predicted_recovery(scene, action) {
+        return Some(Promise { breach: Breach::LaterThanPredicted, due: scene.world.now + time });
+    }
     let (breach, time) = match action {
         Action::Place { name, is_up: false, .. }
             if promised_region(scene, scene.memory.shown.as_ref()?)?.as_str() == name =>

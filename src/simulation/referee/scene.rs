@@ -199,7 +199,13 @@ impl<'s> Scene<'s> {
         shown.is_some_and(|status| self.related().any(|other| has_window(status, &other.service.name)))
     }
 
-    fn active_run(self) -> Option<&'s RunLedger> {
+    /// Returns the runs of all services, the newest first. `values` keeps what it decompresses, and `newest` would do
+    /// that again in each second.
+    pub(super) fn runs(self) -> impl Iterator<Item = &'s RunLedger> {
+        self.engine.ledger().runs.values().rev()
+    }
+
+    pub(super) fn active_run(self) -> Option<&'s RunLedger> {
         self.engine.ledger().active_run_of(&self.service.name)
     }
 
@@ -219,10 +225,11 @@ impl<'s> Scene<'s> {
             matches!(run.purpose, Purpose::TwoPrimaries { .. })
                 && scenario.is_some_and(|scenario| self.unit().any(|member| member.service.name == scenario.service))
         };
-        let ledger = self.engine.ledger();
-        let mut runs = ledger.runs.newest(None);
         self.own.had_one_primary_at < self.world.now
-            && runs.find(|run| is_own_fence(run)).is_some_and(|run| !matches!(run.ended, Some((RunResult::Done, _))))
+            && self
+                .runs()
+                .find(|run| is_own_fence(run))
+                .is_some_and(|run| !matches!(run.ended, Some((RunResult::Done, _))))
     }
 
     /// True if the clients write to a server that another has replaced.
@@ -237,15 +244,14 @@ impl<'s> Scene<'s> {
         let placement = self.memory.shown.as_ref().and_then(|status| status.placement(&self.service.name));
         self.own.set_back_to.is_some_and(|region| self.name(region).as_str() == place)
             && placement.is_some_and(|placement| placement.active.as_str() != place)
+            && !self.memory.servers[server].is_promoted_by_hand
             && self.has_been_moved()
     }
 
     /// True if the daemon has finished a move of the service.
     pub(super) fn has_been_moved(self) -> bool {
-        let ledger = self.engine.ledger();
-        let mut runs = ledger.runs.newest(None);
-        runs.any(|run| {
-            run.service == self.service.name && is_move(&run) && matches!(run.ended, Some((RunResult::Done, _)))
+        self.runs().any(|run| {
+            run.service == self.service.name && is_move(run) && matches!(run.ended, Some((RunResult::Done, _)))
         })
     }
 
@@ -275,16 +281,6 @@ impl<'s> Scene<'s> {
             && self.mode() != Mode::AlertOnly
     }
 
-    /// True if the daemon, with the person on call, must end an outage now. The owner has told a service to wait for
-    /// those in its `after`.
-    pub(super) fn is_responsible(self) -> bool {
-        self.memory.has_person
-            && !self.memory.expects_no_help()
-            && self.can_act()
-            && !self.is_in_window()
-            && self.needed().all(Self::is_seen_to_serve)
-    }
-
     /// True if something is wrong that only a change or a start would show, or a check of readiness.
     pub(super) fn has_hidden_fault(self) -> bool {
         let is_hidden = |scene: Self, region: usize| {
@@ -293,6 +289,7 @@ impl<'s> Scene<'s> {
             let is_unfit =
                 !scene.world.is_fit(scene.service, region) && !scene.world.network.is_lost(scene.name(region).as_str());
             (is_unwatched && is_unfit)
+                || application.crashes
                 || scene.servers(region).any(|server| server.is_disk_full || server.status == ManagedStatus::Unnoticed)
         };
         !self.router_works()

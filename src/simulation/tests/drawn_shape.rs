@@ -22,6 +22,8 @@ compute.process.status = ["/usr/bin/systemctl", "is-active", "NAME"]"#;
 
 const NO_LIMITS: &str = "[policy]\ncool_down = \"1s\"\nfailover_limit = 20\nflap_damping.enabled = false\n";
 
+const STATUS_PAGE: &str = "[notify.status]\naudience = \"status-page\"\nwebhook.url = \"https://status.example\"\n";
+
 pub(super) fn draw_shape(seed: u64) -> String {
     let mut rng = Rng::with_seed(!seed);
     let mut text = if rng.u32(..4) == 0 { NO_LIMITS.to_owned() } else { String::new() };
@@ -34,7 +36,7 @@ pub(super) fn draw_shape(seed: u64) -> String {
         text += &draw_parts(name, &mut rng).join("\n");
         text += "\n";
     }
-    text
+    text + STATUS_PAGE
 }
 
 fn draw_parts(name: &str, rng: &mut Rng) -> Vec<String> {

@@ -11,6 +11,12 @@ impl World<'_> {
         self.services[process.service].applications[process.region].processes[process.part].size
     }
 
+    /// True if the change starts a process that crashes.
+    pub(super) fn starts_in_vain(&self, change: &Change) -> bool {
+        matches!(change, Change::Resize { process, size }
+            if *size != Size::Stopped && self.services[process.service].applications[process.region].crashes)
+    }
+
     /// Returns whether the world is as the change leaves it, or `None` if it leaves nothing to observe.
     pub(super) fn is_made(&self, change: &Change) -> Option<bool> {
         let databases = &self.databases;
@@ -24,7 +30,7 @@ impl World<'_> {
             }
             Change::Disconnect(_) => return None,
             Change::Route { record, to } => self.records[*record].target == *to,
-            Change::Resize { process, size } => self.size(*process) == *size,
+            Change::Resize { process, size } => self.size(*process) == *size && !self.starts_in_vain(change),
         })
     }
 

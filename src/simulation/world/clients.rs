@@ -138,6 +138,15 @@ impl World<'_> {
             || used.all(|(database, server)| database.record.is_none() || self.reaches(service, region, server))
     }
 
+    /// True if the health check hangs, because a primary database does not answer.
+    pub(in crate::simulation) fn waits_for_primary(&self, service: &Service, region: usize) -> bool {
+        let is_lost = |database: &Database| {
+            let own = database.servers[region];
+            !self.databases[self.databases[own].source.unwrap_or(own)].answers()
+        };
+        service.hangs_without_primary && self.runs(service, region) && service.databases.iter().any(is_lost)
+    }
+
     fn look_up(&self, service: &Service, region: usize, database: &Database) -> Connection {
         let named = database.record.and_then(|record| service.region(self.records[record].cached(self.now)));
         let server = database.servers[named.unwrap_or(region)];
@@ -165,7 +174,7 @@ impl World<'_> {
             for region in self.services[index].regions() {
                 self.services[index].applications[region].connections = self.connections(&self.services[index], region);
                 let service = &self.services[index];
-                if self.has_customers(service, region) && self.takes_orders(service, region) {
+                if !service.is_idle && self.has_customers(service, region) && self.takes_orders(service, region) {
                     written.extend(self.used_servers(service, region));
                     written
                         .extend(service.optional_databases.iter().map(|own| self.look_up(service, region, own).server));

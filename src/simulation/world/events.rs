@@ -154,6 +154,8 @@ impl World<'_> {
         match event {
             ServiceEvent::KeepsConnections => service.keeps_connections = true,
             ServiceEvent::ChecksByWriting => service.checks_by_writing = true,
+            ServiceEvent::HangsWithoutPrimary => service.hangs_without_primary = true,
+            ServiceEvent::Idle(is_idle) => service.is_idle = *is_idle,
             ServiceEvent::Application(region, event) => self.change_application(index, region, *event),
             ServiceEvent::RecordSet { label, to } => {
                 let records = match label {
@@ -182,7 +184,8 @@ impl World<'_> {
         let Some(region) = self.services[service].region(region) else { return };
         let application = &mut self.services[service].applications[region];
         match event {
-            ApplicationEvent::Broken(is_broken) => application.is_broken = is_broken,
+            ApplicationEvent::Broken(is_broken) => (application.is_broken, application.crashes) = (is_broken, false),
+            ApplicationEvent::Crashes => (application.is_broken, application.crashes) = (true, true),
             ApplicationEvent::PageBroken(is_broken) => application.is_page_broken = is_broken,
             ApplicationEvent::Deployed => {
                 application.deploying_until = self.now + DEPLOY_TIME;
@@ -215,6 +218,7 @@ impl World<'_> {
     fn repair(&mut self) {
         self.network = Network::default();
         self.targets.repair();
+        self.services.iter_mut().for_each(|service| service.is_idle = false);
         self.steps.behaviors.clear();
         self.vantages.iter_mut().for_each(|vantage| vantage.is_up = true);
         for server in &mut self.databases.servers {
@@ -230,6 +234,7 @@ impl World<'_> {
         }
         for application in self.services.iter_mut().flat_map(|service| &mut service.applications) {
             (application.is_broken, application.is_out, application.is_page_broken) = (false, false, false);
+            application.crashes = false;
         }
     }
 }

@@ -28,7 +28,7 @@ use self::roles::Roles;
 use self::services::{Record, Service};
 use self::targets::Targets;
 use self::vantages::Vantage;
-use self::watched::Watched;
+use self::watched::{Subject, Watched};
 use self::work::{Accepted, Steps};
 use super::model::Model;
 use super::script::{DAEMON, ScriptEvent, When};
@@ -156,6 +156,13 @@ impl<'a> World<'a> {
     /// True if the script has left the probe's target healthy.
     pub(super) fn is_left_alone(&self, probe: &ProbeName) -> bool {
         self.targets.is_up(probe)
+    }
+
+    /// True if a probe shows whether the service's processes run.
+    pub(super) fn are_processes_watched(&self, service: &Service) -> bool {
+        self.watched.iter().any(|watched| {
+            matches!(watched.subject, Subject::Process { service: own, .. } if self.services[own].name == service.name)
+        })
     }
 
     /// Follows the roles of targets. Returns the event that gives the engine the new servers.

@@ -77,6 +77,13 @@ impl World<'_> {
             }
             Subject::Application { .. } if !is_linked => None,
             Subject::Application { service, region }
+                if !is_scripted && self.waits_for_primary(&self.services[service], region) =>
+            {
+                let mut facts = ProbeFacts::default();
+                facts.set(Symptom::Hangs);
+                return (down(CauseKind::Timeout, facts), self.targets.time_out(probe).1);
+            }
+            Subject::Application { service, region }
                 if is_scripted || self.is_healthy(&self.services[service], region) =>
             {
                 Some(ProbeObservation::up(LATENCY))
@@ -111,7 +118,7 @@ impl World<'_> {
             return ProbeObservation::unknown(CauseKind::PluginUnknown, "no response");
         }
         let mut facts = ProbeFacts::default();
-        if service.applications[region].processes[process].size == Size::Stopped {
+        if service.applications[region].observed_size(process) == Size::Stopped {
             facts.set(Symptom::Stopped);
         }
         up(facts)

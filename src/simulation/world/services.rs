@@ -88,6 +88,8 @@ pub(in crate::simulation) struct Application {
     pub(super) is_warm: bool,
     pub(in crate::simulation) processes: Vec<Process>,
     pub(in crate::simulation) is_broken: bool,
+    /// True if it is broken in such a way that its processes show as stopped.
+    pub(in crate::simulation) crashes: bool,
     /// True while the script has the whole service down. Unlike a bad release, that ends when its probe is up again.
     pub(super) is_out: bool,
     pub(in crate::simulation) is_page_broken: bool,
@@ -98,6 +100,11 @@ pub(in crate::simulation) struct Application {
 }
 
 impl Application {
+    /// Returns the size that a process is seen to have. Its service manager keeps restarting one that crashes.
+    pub(super) fn observed_size(&self, process: usize) -> Size {
+        if self.crashes { Size::Stopped } else { self.processes[process].size }
+    }
+
     pub(in crate::simulation) fn is_started(&self) -> bool {
         self.processes.iter().all(|process| !process.serves_clients || process.size != Size::Stopped)
     }
@@ -121,6 +128,8 @@ pub(in crate::simulation) struct Service {
     pub(in crate::simulation) probed_record: Option<RecordId>,
     pub(in crate::simulation) keeps_connections: bool,
     pub(super) checks_by_writing: bool,
+    pub(in crate::simulation) hangs_without_primary: bool,
+    pub(in crate::simulation) is_idle: bool,
 }
 
 impl Service {
@@ -215,6 +224,8 @@ impl Builder<'_> {
             probed_record: None,
             keeps_connections: false,
             checks_by_writing: false,
+            hangs_without_primary: false,
+            is_idle: false,
         };
         for part in parts.into_iter().flatten() {
             match &part.role {
@@ -286,6 +297,7 @@ impl Builder<'_> {
             is_warm,
             processes,
             is_broken: false,
+            crashes: false,
             is_out: false,
             is_page_broken: false,
             booting_until: MonoTime::ZERO,

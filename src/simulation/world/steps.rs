@@ -241,6 +241,7 @@ impl World<'_> {
             StepBehavior::Works => {
                 return ends(Verified::Yes { evidence: String::new(), outputs: self.outputs(&impact) });
             }
+            _ if impact.changes.iter().any(|change| self.starts_in_vain(change)) => "the process does not run",
             _ if shows == Some(false) => {
                 return ends(Verified::Lost { reason: "its target has dropped the change".to_owned() });
             }

@@ -50,7 +50,10 @@ impl Targets {
     /// True if the script has left the target healthy, for every vantage.
     pub(super) fn is_up(&self, probe: &ProbeName) -> bool {
         let target = self.by_name.get(probe).map(|index| &self.targets[*index]);
-        target.is_none_or(|target| target.state == TargetState::Up && target.views.is_empty())
+        target.is_none_or(|target| {
+            let is_in_time = matches!(target.state, TargetState::Slow(latency) if latency <= target.timeout);
+            (target.state == TargetState::Up || is_in_time) && target.views.is_empty()
+        })
     }
 
     /// True if the script says what this vantage sees.

@@ -1,0 +1,83 @@
+//! Says when the daemon must end an outage, and when the design leaves that to a person.
+
+use super::memory::Help;
+use super::scene::{Scene, is_stopped};
+use kernel::journal::state::incident::Incident;
+use kernel::model::{Hold, Mode, PolicyDecision};
+
+/// True if the daemon, with whoever is on call, must end an outage now. The owner has told a service to wait for those
+/// in its `after`.
+pub(super) fn is_responsible(scene: Scene<'_>) -> bool {
+    let has_help = match scene.memory.help {
+        Help::Script => false,
+        Help::OnCall => true,
+        Help::Nobody => !scene.related().any(needs_person),
+    };
+    has_help
+        && !scene.memory.expects_no_help()
+        && scene.can_act()
+        && !scene.is_in_window()
+        && scene.needed().all(Scene::is_seen_to_serve)
+}
+
+/// True if the next move is left to a person, even where it would be safe.
+fn needs_person(scene: Scene<'_>) -> bool {
+    let is_owners_wish = scene.mode() != Mode::Auto || scene.limits.needs_person || is_limited(scene);
+    // A call that was refused for good is not repeated by itself.
+    let awaits_retry = scene.memory.has_had_refusals && scene.active_run().is_some_and(is_stopped);
+    is_owners_wish
+        || awaits_retry
+        || scene.memory.have_people_interfered
+        || is_loss_unknown(scene)
+        || may_move_be_futile(scene)
+        || may_run_elsewhere(scene)
+}
+
+fn is_limited(scene: Scene<'_>) -> bool {
+    use Hold::{CoolDown, FailoverLimit, Flapping};
+    let is_own = |incident: &&Incident| {
+        scene.engine.settings().scenario(&incident.scenario).is_some_and(|own| own.service == scene.service.name)
+    };
+    scene.engine.ledger().open_incidents().filter(is_own).any(|incident| {
+        matches!(
+            incident.policy_decision,
+            Some(PolicyDecision::Hold(CoolDown { .. } | FailoverLimit { .. } | Flapping { .. }))
+        )
+    })
+}
+
+/// True if no probe can show what a move would give up (S5).
+fn is_loss_unknown(scene: Scene<'_>) -> bool {
+    let mut servers = scene.service.regions().flat_map(|region| scene.server_ids(region));
+    let databases = &scene.world.databases;
+    // The primary is gone before the other region has followed it, so their positions cannot be compared.
+    let has_not_followed = |server| {
+        let primary = databases.serving(server);
+        databases[server].history != databases[primary].history && !databases[primary].answers()
+    };
+    scene.memory.has_old_journal
+        || scene.own.hidden_since.is_some()
+        || servers.any(|server| scene.memory.servers[server].has_gone_back)
+        || scene.safe_choice().is_some_and(|region| scene.server_ids(region).any(has_not_followed))
+}
+
+/// True if the databases answer, and nothing shows that a standby would do better (S18): its application is not
+/// started, or the disk is full, which its own is likely to be too.
+fn may_move_be_futile(scene: Scene<'_>) -> bool {
+    scene.primary().is_some_and(|here| {
+        let is_broken = !scene.world.could_run(scene.service, here) && scene.has_databases(here);
+        (is_broken && !has_running_standby(scene, here)) || scene.servers(here).any(|server| server.is_disk_full)
+    })
+}
+
+pub(super) fn has_running_standby(scene: Scene<'_>, active: usize) -> bool {
+    let mut others = scene.service.regions().filter(|region| *region != active);
+    others.any(|region| scene.service.applications[region].is_started() && scene.is_sound(region))
+}
+
+/// True if the process is stopped, and may run in a region that does not answer. To start it could make two.
+fn may_run_elsewhere(scene: Scene<'_>) -> bool {
+    let is_silent = |region| !scene.is_visible(region) || scene.world.network.is_lost(scene.name(region).as_str());
+    scene.primary().is_some_and(|here| !scene.service.applications[here].is_started() && !is_silent(here))
+        && scene.service.regions().any(is_silent)
+}
