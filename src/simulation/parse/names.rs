@@ -114,7 +114,16 @@ impl<'a> Names<'a> {
         require("declared service with one active region", name, declared).map(|()| name.into())
     }
 
+    /// True also for a user's own probe of such a database.
     pub(super) fn is_declared_database(self, probe: &ProbeName) -> bool {
+        let address = |probe: &ProbeName| self.0.traits.get(probe)?.address.as_ref();
+        let mut probes = self.settings().probes.iter().map(|other| &other.name);
+        self.is_probe_of_part(probe)
+            || (address(probe).is_some()
+                && probes.any(|other| address(other) == address(probe) && self.is_probe_of_part(other)))
+    }
+
+    fn is_probe_of_part(self, probe: &ProbeName) -> bool {
         let Some(region) = self.0.region_of(probe) else { return false };
         self.0.outlines.iter().any(|(service, parts)| {
             parts

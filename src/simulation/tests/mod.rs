@@ -92,6 +92,12 @@ fn every_example_has_tests_that_pass() {
 }
 
 #[test]
+fn own_probe_of_a_declared_database_takes_its_events() {
+    let model = model(&path("config/examples/tiered-recovery/failoverd.toml"));
+    assert!(run_one(&model, "db is made writable", "all services are served").unwrap().passed);
+}
+
+#[test]
 fn declared_services_move_in_both_directions() {
     assert_passes(&path("src/simulation/tests/fleet.test.toml"));
 }
