@@ -49,7 +49,8 @@ steps.warm = { stage = "before_traffic", retry.attempts = 1, http.request = { ur
 database.redis.url = { ${EAST} = "redis://127.0.0.1:${portOf(name, EAST)}", ${WEST} = "redis://127.0.0.1:${portOf(name, WEST)}" }
 ` : "");
 
-export async function startDeclared(settings = "") {
+/** Declares the services in `names`, each with the lines of `more`. */
+export async function startDeclared(settings = "", names = NAMES, more = "") {
   for (const name of STORES) {
     boot(name, EAST);
     boot(name, WEST, "--replicaof", "127.0.0.1", portOf(name, EAST));
@@ -61,7 +62,7 @@ export async function startDeclared(settings = "") {
   configure(settings, (text) => text.replace(/probes\.(backup-)?api = .*\n/g, "")
     .replace(`failure_domain = "${WEST}"`, 'failure_domain = "us-east-2"')
     .replace("policy = {", "policy = { flap_damping.enabled = false,")
-    .replace(/\[scenarios[^]*(?=\[console\])/, `health_switch.listen = "127.0.0.1:${ports[6]}"\n${NAMES.map(declare).join("")}`));
+    .replace(/\[scenarios[^]*(?=\[console\])/, `health_switch.listen = "127.0.0.1:${ports[6]}"\n${names.map((name) => declare(name) + more).join("")}`));
   await start();
   await allProtectedIn(EAST);
 }

@@ -13,7 +13,7 @@ export const require = createRequire(`${process.env.XDG_CACHE_HOME ?? `${os.home
 export const dir = fs.mkdtempSync(`${os.tmpdir()}/console-`);
 export const port = process.env.PORT ?? 19798;
 const SECRET = "a secret+with:odd/characters";
-const GROUPS = { alice: ["everybody", "sre"], olga: ["support"], root: ["everybody"] };
+const GROUPS = { alice: ["everybody", "sre"], bob: ["sre"], olga: ["support"], root: ["everybody"] };
 const env = { PATH: process.env.PATH, AWS_EC2_METADATA_DISABLED: "true", AWS_ENDPOINT_URL: "http://127.0.0.1:9",
   FAILOVERD_CONFIG: `${dir}/failoverd.toml`, KEY: "0123456789abcdef0123456789abcdef", SECRET };
 

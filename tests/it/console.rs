@@ -111,6 +111,11 @@ async fn two_outages_and_the_way_back_on_desktop_in_a_browser() -> Result<()> {
 }
 
 #[tokio::test]
+async fn cycle_with_a_worker_and_two_approvers_in_a_browser() -> Result<()> {
+    run_with_declared_services("approvers", &[]).await
+}
+
+#[tokio::test]
 async fn outage_of_twelve_services_needs_few_pages_and_only_their_names() -> Result<()> {
     run_with_declared_services("pages", &[]).await
 }

@@ -37,10 +37,20 @@ pub(super) fn headline(cx: &Inputs<'_>) -> (Tone, String) {
         );
     }
     let (tone, text) = without_outage(cx);
-    let text = switchover_sentence(cx)
-        .or_else(|| failed_over_sentence(cx))
-        .map_or_else(|| text.clone(), |moved| format!("{text} {moved}"));
+    let text = match switchover_sentence(cx).or_else(|| failed_over_sentence(cx)) {
+        Some(moved) => join(&text, &moved),
+        None => text,
+    };
     (if cx.is_stale() { Tone::Warn } else { tone }, text)
+}
+
+/// Joins two sentences, and names their subject only once if it is the same service.
+fn join(state: &str, moved: &str) -> String {
+    let subject = state.strip_suffix(" is up.");
+    match subject.and_then(|subject| Some((subject, moved.strip_prefix(subject)?.strip_prefix(' ')?))) {
+        Some((subject, rest)) => format!("{subject} is up, and {rest}"),
+        None => format!("{state} {moved}"),
+    }
 }
 
 fn without_outage(cx: &Inputs<'_>) -> (Tone, String) {

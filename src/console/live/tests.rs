@@ -313,7 +313,7 @@ fn service_that_has_left_its_region_is_not_down() {
         failback: false,
     }];
     let live = view(status, Role::Viewer);
-    assert_eq!(live.headline, "s0 is up. s0 runs in us-west-2 since the failover of 03:12 UTC.");
+    assert_eq!(live.headline, "s0 is up, and runs in us-west-2 since the failover of 03:12 UTC.");
     assert_eq!(live.map.unwrap().regions.iter().map(|region| region.count).collect::<Vec<_>>(), [0, 1]);
 }
 

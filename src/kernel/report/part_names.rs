@@ -5,6 +5,7 @@
 use crate::model::{Plan, PlanName, ScenarioName};
 use crate::report::view::{ProbeView, RunView, StepStateView, StepView};
 use crate::wording::names::{Generated, Procedure};
+use crate::wording::steps::UNREACHABLE;
 
 /// The kinds of parts, as their labels begin.
 const KINDS: [(&str, &str); 20] = [
@@ -98,10 +99,8 @@ pub fn title_of(scenario: &ScenarioName, plan: &PlanName, step: &str, target: &s
 
 /// Words a line of a timeline about a declared service's run. Returns `None` if the lines around it say the same.
 pub(crate) fn line_for_page(scenario: &ScenarioName, plan: &Plan, line: String) -> Option<String> {
-    if Generated::of_run(scenario, &plan.name).is_none() {
-        return Some(line);
-    }
-    if line == "decision: act" || line.starts_with("decision: running: ") {
+    let Some(generated) = Generated::of_run(scenario, &plan.name) else { return Some(line) };
+    if line == "decision: act" || line.starts_with("decision: running: ") || line.ends_with(": applying, attempt 1") {
         return None;
     }
     if let Some((id, rest)) = line.strip_prefix("run ").and_then(|rest| rest.split_once(" started, "))
@@ -115,7 +114,21 @@ pub(crate) fn line_for_page(scenario: &ScenarioName, plan: &Plan, line: String) 
     if title == id {
         return Some(line);
     }
-    (news != "applying, attempt 1").then(|| format!("{title}: {news}"))
+    let failure = news.strip_prefix("failed: ").zip(region_to_clean_up(generated.procedure, id));
+    Some(match failure {
+        Some((reason, region)) if reason.starts_with(UNREACHABLE) => format!("{title}: waiting for {region}"),
+        // The region may answer, and refuse the step.
+        Some((reason, region)) => format!("{title}: waiting for {region} ({reason})"),
+        None => format!("{title}: {news}"),
+    })
+}
+
+/// Returns the region that a failover leaves, for a step that fences or stops something there.
+fn region_to_clean_up<'a>(procedure: Procedure<'a>, step: &str) -> Option<&'a str> {
+    match (procedure, step.split_once('-')) {
+        (Procedure::Failover { from, .. }, Some(("fence" | "stop", _))) => Some(from),
+        _ => None,
+    }
 }
 
 /// Returns the change and the region of a resize, which runs as `shop@stop-east`.
@@ -158,13 +171,10 @@ fn describe(procedure: Procedure<'_>, step: &str, target: &str) -> Option<String
 /// Returns the lost region, for a step of a failover that could not fence or stop something there. The clean-up does
 /// that when the region returns.
 pub fn awaited_region<'a>(run: &'a RunView, step: &StepView) -> Option<&'a str> {
-    let is_deferred = step.state == StepStateView::Failed
-        && run.aborting_by.is_none()
-        && matches!(step.name.as_str().split_once('-'), Some(("fence" | "stop", _)));
-    match Generated::of_run(&run.scenario, &run.plan)?.procedure {
-        Procedure::Failover { from, .. } if is_deferred => Some(from),
-        _ => None,
+    if step.state != StepStateView::Failed || run.aborting_by.is_some() {
+        return None;
     }
+    region_to_clean_up(Generated::of_run(&run.scenario, &run.plan)?.procedure, step.name.as_str())
 }
 
 /// Returns the part that a probe of this service watches, for a place that names the region.

@@ -268,6 +268,8 @@ pub(crate) enum Caution {
     NoQuorum(String),
     MayNotHelp(UnprovenBenefit),
     Overrules(Hold),
+    /// So many services of a regional request do not start when it is approved. They have pages of their own.
+    Blocked(usize),
 }
 
 impl fmt::Display for Caution {
@@ -276,6 +278,7 @@ impl fmt::Display for Caution {
             Self::NoQuorum(reason) => write!(f, " No quorum: {reason}."),
             Self::MayNotHelp(reason) => write!(f, " A move may not help: {reason}."),
             Self::Overrules(reason) => write!(f, " An approval overrules: {reason}."),
+            Self::Blocked(count) => write!(f, " Blocked for now: {count} of them."),
         }
     }
 }
@@ -311,6 +314,8 @@ pub(crate) enum Request<'a> {
         severity: &'a Severity,
         region: Option<&'a RegionName>,
         services: usize,
+        /// The service, if there is only one.
+        only: Option<&'a str>,
         to: Option<&'a RegionName>,
         loss: &'a str,
         until: Option<WallTime>,
@@ -358,11 +363,11 @@ impl Request<'_> {
                     if acts_unanswered { "the plan runs" } else { "nothing is done" }
                 )
             }
-            Self::Regional { severity, region, services, to, loss, until, event, unanswered } => format!(
+            Self::Regional { severity, region, services, only, to, loss, until, event, unanswered } => format!(
                 "{severity} {} is down.{occasion} Fail over {}{}?{loss} Answer{}: failoverd approve {event}. No answer: \
                  {}.{cautions}",
                 region.map_or("a region", RegionName::as_str),
-                count_services(services),
+                only.map_or_else(|| count_services(services).to_string(), str::to_owned),
                 optional(" to ", to, ""),
                 optional(" by ", until.map(|until| format_deadline(now, until)), ""),
                 unanswered.map_or("nothing is done".to_owned(), |names| format!("{names} will fail over"))

@@ -12,6 +12,9 @@ use crate::model::{
     StepRoles, TargetRole,
 };
 
+/// The reason of a step whose target is lost.
+pub(crate) const UNREACHABLE: &str = "it has not answered, and no probe reaches it either";
+
 /// What shows that a step is done, or undone, where no action says so.
 #[derive(Debug)]
 pub(crate) enum StepEvidence<'a> {
@@ -212,7 +215,7 @@ impl fmt::Display for StepFailure<'_> {
             Self::TimedOut { error } => write!(f, "timed out{}", optional(": ", *error, "")),
             Self::NotObserved { error } => write!(f, "it could not be observed in time: {error}"),
             Self::OutOfReach { error } => {
-                write!(f, "it has not answered, and no probe reaches it either{}", optional(": ", *error, ""))
+                write!(f, "{UNREACHABLE}{}", optional(": ", *error, ""))
             }
             Self::NotVerified { evidence } => write!(f, "not verified in time: {evidence}"),
             Self::TimedOutAfterError { timeout, error } => write!(f, "{timeout}; before that: {error}"),

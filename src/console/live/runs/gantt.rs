@@ -465,10 +465,14 @@ fn step_row(cx: &Inputs<'_>, axis: &Axis, run: &RunView, scheduled: &ScheduledSt
     let is_at_top = || step.state == StepStateView::Parked && only_stopped_step(cx).is_some();
     let is_over = step.state.is_terminal() || run.ended.is_some();
     let estimate = format_span(step.estimate.get());
-    let details = [format!("{} {}", step.kind, step.target), step.detail.clone()];
+    let title = step_title(run, step);
+    // A generated title says what the kind of its action does.
+    let target =
+        if title == step.name.as_str() { format!("{} {}", step.kind, step.target) } else { step.target.clone() };
+    let details = [target, step.detail.clone()];
     Step {
         name: step.name.to_string(),
-        title: step_title(run, step),
+        title,
         tone,
         state,
         time: match (has_begun, is_over) {

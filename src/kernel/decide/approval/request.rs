@@ -1,6 +1,7 @@
 //! Approval requests and their reminders. An acknowledgement is not a response and does not stop the reminders.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::decide::approval::authorization::valid_approvals;
@@ -195,12 +196,19 @@ fn send_event_request(cx: &mut DecideContext<'_>, now: Now, due: &DueRequest, re
     });
     let mut indexes = request.services.iter().filter_map(|entry| cx.decider.scenario_index(&entry.scenario));
     let overruled = indexes.find_map(|index| restraint(cx.inputs(), now, index)).map(Caution::Overrules);
-    let cautions: Vec<Caution> = no_quorum.map(Caution::NoQuorum).into_iter().chain(overruled).collect();
+    let mut cautions: Vec<Caution> = no_quorum.map(Caution::NoQuorum).into_iter().chain(overruled).collect();
+    // A service may have several scenarios, and moves if any of them can.
+    let open = request.services.iter().filter(|entry| entry.blocked.is_none());
+    let blocked = request.service_count() - open.map(|entry| &entry.service).collect::<BTreeSet<_>>().len();
+    if blocked > 0 {
+        cautions.push(Caution::Blocked(blocked));
+    }
     let (event, unanswered) = (request.event.as_str(), acting_unanswered(request));
     let facts = Request::Regional {
         severity,
         region: request.region.as_ref(),
         services: request.service_count(),
+        only: request.services.first().filter(|_| request.service_count() == 1).map(|entry| entry.service.as_str()),
         to: request.to.as_ref(),
         loss: &describe_loss(request.services.iter().map(|entry| &entry.impact)),
         until: request.until,

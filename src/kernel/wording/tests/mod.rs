@@ -137,6 +137,7 @@ fn about_outages(about: About<'_>) -> String {
             severity,
             region,
             services: 12,
+            only: None,
             to,
             loss,
             until: Some(SOON),
