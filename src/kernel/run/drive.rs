@@ -39,12 +39,12 @@ pub(crate) fn drive(cx: &mut RunContext<'_>, now: Now) -> bool {
     let mut drivers = std::mem::take(&mut cx.runs.drivers);
     let count_before = drivers.len();
     cx.runs.relied_on = relied_on(cx.journal.ledger(), &drivers);
-    let mut barriers = Barriers::new(cx.journal.ledger(), &drivers);
+    let mut barriers = Barriers::new(cx.inputs(), now, &drivers);
     for _ in 0..MAX_ROUNDS {
         for driver in &mut drivers {
             drive_run(cx, now, driver, &barriers);
         }
-        let before = std::mem::replace(&mut barriers, Barriers::new(cx.journal.ledger(), &drivers));
+        let before = std::mem::replace(&mut barriers, Barriers::new(cx.inputs(), now, &drivers));
         if before == barriers {
             break;
         }

@@ -6,14 +6,14 @@ use crate::decide::placement::observe::progress::arrived_member;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::service_state::{Database, Traffic};
 use crate::decide::policy::effective_mode;
-use crate::decide::regions::stored::{Direction, roles_after_move, store_roles};
+use crate::decide::regions::stored::{Direction, active_directions, roles_after_move, store_roles};
 use crate::decide::regions::target::take_over_incident;
 use crate::decide::sizes::differences::compare_after_move;
 use crate::journal::state::run::RunLedger;
 use crate::model::response::service_roles::SharedMove;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{
-    Arguments, EffectKind, Importance, Mode, Now, Plan, Purpose, Requester, RunId, RunKind, ServiceRoles,
+    Arguments, EffectKind, Health, Importance, Mode, Now, Plan, Purpose, Requester, RunId, RunKind, ServiceRoles,
 };
 use crate::plan::application::grow_beside_promotion;
 use crate::run::context::RunContext;
@@ -68,9 +68,15 @@ fn catch_up_with_unit(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_
         && observed.traffic(&direction.pair.from) == Traffic::Here;
     join_unit(cx, now, direction);
     let inputs = cx.inputs();
-    // In mode `auto`, the decision does that by itself, unless a move to a third region is quicker.
+    // In mode `auto`, the unit is about to go on to a third region if the application works there.
+    let will_go_on = || {
+        let works =
+            |other: Direction<'_>| Observed::new(inputs, now, other).names().application(&other.pair.to) == Health::Up;
+        effective_mode(inputs.settings, inputs.ledger, direction.scenario) == Mode::Auto
+            && active_directions(inputs.settings, inputs, direction.service()).into_iter().any(works)
+    };
     if is_name_left
-        && effective_mode(inputs.settings, inputs.ledger, direction.scenario) != Mode::Auto
+        && !will_go_on()
         && let Some(back) = direction.reversed(cx.settings, inputs).filter(|back| back.is_active(inputs.ledger))
         && let Ok(admitted) = admit(inputs, now, Request::new(Occasion::UnitMoves, back.scenario))
         && let Some(run) = Reinstatement::only(EffectKind::Route, inputs, now, back)

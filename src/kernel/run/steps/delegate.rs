@@ -4,10 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::decide::context::Inputs;
+use crate::decide::placement::observe::run::overrun_time;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
-use crate::model::{AbortCause, ActionSpec, AdjustmentKind, EffectKind, JournalEntry, Now, RunId, StepEnd};
+use crate::model::{AbortCause, ActionSpec, AdjustmentKind, EffectKind, JournalEntry, Now, RunId, StepEnd, Work};
 use crate::notify::context::Emitter;
 use crate::plan::moves::steps_before;
 use crate::run::abandon::abandon;
@@ -67,17 +68,22 @@ pub(crate) struct Barriers {
 }
 
 impl Barriers {
-    pub(crate) fn new(ledger: &Ledger, drivers: &[Driver]) -> Self {
-        let mut barriers = Self::default();
+    pub(crate) fn new(inputs: Inputs<'_>, now: Now, drivers: &[Driver]) -> Self {
+        let (ledger, mut barriers) = (inputs.ledger, Self::default());
         let prechecking: BTreeSet<&RunId> =
             drivers.iter().filter(|driver| !driver.precheck.is_open()).map(|driver| &driver.run).collect();
-        for driver in drivers.iter().filter(|driver| !driver.delegated.is_empty() && ledger.is_active(&driver.run)) {
+        for driver in drivers.iter().filter(|driver| ledger.is_active(&driver.run)) {
             let run = &ledger.runs[&driver.run];
             if driver.delegated.iter().any(|shared| prechecking.contains(&shared.with.0)) {
                 barriers.unconfirmed.insert(run.id.clone());
             }
-            if can_advance(ledger, driver, run) {
-                let unready = driver.delegated.iter().filter(|shared| !run.is_step_ready(shared.step));
+            let routes = driver.shared.iter().filter(|shared| is_route_of_other_member(ledger, run, shared));
+            let mut unready =
+                driver.delegated.iter().chain(routes).filter(|own| !run.is_step_ready(own.step)).peekable();
+            if unready.peek().is_some()
+                && can_advance(ledger, driver, run)
+                && !is_waited_for_in_vain(inputs, now, driver, run)
+            {
                 barriers.unprepared.extend(unready.map(|shared| shared.with.clone()));
             }
         }
@@ -122,9 +128,33 @@ impl Barriers {
     }
 }
 
+/// True if another run of the same move makes this change of the traffic.
+///
+/// Two members may share a name that their lead does not use. The one that is ready first, such as a service without a
+/// database, would send the clients of the other to a standby that has not been promoted.
+fn is_route_of_other_member(ledger: &Ledger, run: &RunLedger, shared: &SharedStep) -> bool {
+    let (Some(lead), Some(other)) = (ledger.lead_of(run), ledger.runs.get(&shared.with.0)) else { return false };
+    let actions = run.plan.steps[shared.step].work.action().zip(other.plan.steps[shared.with.1].work.action());
+    ledger.lead_of(other).is_some_and(|own| own.id == lead.id)
+        && actions.is_some_and(|(own, other)| own.effect == EffectKind::Route && own.params == other.params)
+}
+
 /// True if the run has a step that waits for no other run. Otherwise it and its lead would wait for each other.
 fn can_advance(ledger: &Ledger, driver: &Driver, run: &RunLedger) -> bool {
     run.abort.is_none() && free_steps(ledger, driver, run).next().is_some()
+}
+
+/// True if a service that is down already only waits for its application to come up, and that is overdue.
+///
+/// The name that it shares with its lead still leads to the old region. Holding that name back does this service no
+/// good, and would keep the others down for as long as one health check fails.
+fn is_waited_for_in_vain(inputs: Inputs<'_>, now: Now, driver: &Driver, run: &RunLedger) -> bool {
+    let is_overdue_check = |step: StepIndex| {
+        matches!(run.plan.steps[step].work, Work::VerifyProbe { .. })
+            && now.wall.since(run.ready_at(step)) >= overrun_time(inputs, run, step)
+    };
+    let is_down = run.has_outage() || run.may_have_promoted();
+    is_down && !run.is_switchover() && free_steps(inputs.ledger, driver, run).all(is_overdue_check)
 }
 
 fn free_steps(ledger: &Ledger, driver: &Driver, run: &RunLedger) -> impl Iterator<Item = StepIndex> {
