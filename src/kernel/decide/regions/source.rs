@@ -49,11 +49,21 @@ pub(crate) fn check_overwrite(
         Ok(())
     } else if Observed::new(inputs, now, direction).is_source_emptied() {
         Err(UnsafeSource::Empty(direction.pair.from.clone()))
-    } else if is_fuller_copy(inputs, direction) {
+    } else if is_fuller_copy(inputs, direction) || is_fuller_for_other_member(inputs, direction) {
         Err(UnsafeSource::LostData(direction.pair.from.clone()))
     } else {
         Ok(())
     }
+}
+
+/// True if a service that uses one of the same databases has recorded the direction's `to` as a fuller copy. The
+/// evidence is brief, so one member may have seen what another has missed, and either's rejoin overwrites that server.
+fn is_fuller_for_other_member(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {
+    let (units, service) = (inputs.decider.units(), direction.service());
+    units.group_of(service).iter().any(|other| {
+        inputs.ledger.roles.get(other).is_some_and(|roles| roles.fuller_copies.contains(&direction.pair.to))
+            && units.server_numbers(other).any(|server| units.server_numbers(service).any(|own| own == server))
+    })
 }
 
 /// True if an operator may have started this plan with `--discard`. One without the parameter does not record that.
