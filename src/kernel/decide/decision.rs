@@ -379,6 +379,8 @@ fn needs_operator(
             !inputs.ledger.runs_of(id).any(|run| run.counts() && run.ended.is_some())
         }
         _ if awaits_any_result(inputs, now, &scenario.service) => false,
+        // The page offers the choices of that service first.
+        Hold::ServiceStuck { service, .. } if awaits_any_result(inputs, now, service) => false,
         _ => {
             let conditions = scenario.requires.iter().chain(&scenario.unless).flat_map(Condition::subjects);
             let replication = scenario.replication.iter().flat_map(|pair| pair.primary.iter().chain([&pair.standby]));

@@ -350,10 +350,10 @@ fn allowance(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, region: 
     if region == ACTIVE {
         return None;
     }
-    // What was accepted for a move there does not count for the one that replaces it.
-    let is_replacing =
-        member.current_move().is_some() && member_loss_hold(inputs, now, assessment.direction(region), None).is_some();
-    if is_replacing || assessment.decision.choice(region).loss_of_others > Writes::WithinRpo {
+    // The command is admitted by what the other members' own probes predict. What was accepted for a move there does
+    // not count for the one that replaces it.
+    let loses_for_member = member_loss_hold(inputs, now, assessment.direction(region), None).is_some();
+    if loses_for_member || assessment.decision.choice(region).loss_of_others > Writes::WithinRpo {
         return Some(open_ended(assessment.loss(region)));
     }
     let (scenario, takes_writes) =

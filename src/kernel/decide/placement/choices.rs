@@ -1,8 +1,8 @@
 //! The regions from which a unit could serve, each with its obstacle and its cost. Staying is one of them.
 
 use crate::decide::placement::service_state::{
-    ACTIVE, Clients, Data, Database, Fitness, MoveProgress, Region, RegionId, Router, ServiceState, Succession,
-    Traffic, UnitRegionId, Writes,
+    ACTIVE, Application, Clients, Data, Database, Fitness, MoveProgress, Region, RegionId, Router, ServiceState,
+    Succession, Traffic, UnitRegionId, Writes,
 };
 use crate::decide::placement::situation::{Losses, Phase, ServiceId, Situation};
 
@@ -102,6 +102,9 @@ struct Order {
     /// Beyond the RPO, the exact amount matters more than what follows.
     excess: (Writes, Option<usize>),
     loss: Writes,
+    /// A failing health check is no obstacle if the loss of the primary may explain it. A region whose check passes is
+    /// still the safer one.
+    has_failing_check: bool,
     succession: Succession,
     was_tried: bool,
     needs_promotion: bool,
@@ -176,6 +179,7 @@ fn candidate(situation: &Situation, working: &[bool], rank: usize) -> Option<Can
         excess: (loss.max(Writes::WithinRpo), (loss == Writes::BeyondRpo).then_some(rank)),
         left_down: situation.ids().filter(|id| hindrance_of(*id) != Hindrance::None).count(),
         loss,
+        has_failing_check: regions().any(|region| region.application == Application::Down),
         succession: regions().map(|region| region.succession).max()?,
         was_tried: regions().any(|region| region.was_tried),
         needs_promotion: regions().any(|region| !matches!(region.database, Database::Writable | Database::Fenced)),
@@ -230,7 +234,7 @@ fn obstacle(member: &ServiceState, id: RegionId) -> Option<Obstacle> {
 
 /// True if the region is of use only once the traffic has moved. When the active database is gone there is nobody to
 /// cut off, so one standby is promoted while the router recovers.
-fn needs_router(member: &ServiceState, id: RegionId) -> bool {
+pub(super) fn needs_router(member: &ServiceState, id: RegionId) -> bool {
     let has_database_to_lose =
         matches!(member[ACTIVE].database, Database::Writable | Database::Unspecified) || member.is_fenced_by_daemon();
     let is_other_promoted = member

@@ -4,7 +4,7 @@
 //! a person is asked. Whether a run may start at this moment is a matter for `admit`.
 
 use crate::decide::placement::adoption::adopted_place;
-use crate::decide::placement::choices::{Choice, Choices, Obstacle, own_choice};
+use crate::decide::placement::choices::{Choice, Choices, needs_router, own_choice};
 use crate::decide::placement::service_state::{
     ACTIVE, Database, Fitness, Move, MoveKind, MoveProgress, MoveStage, OutageStage, RegionId, Router, ServiceState,
     UnitRegionId, Writes,
@@ -135,7 +135,8 @@ pub(crate) enum Objection {
 
 pub(crate) fn failover_objection(member: &ServiceState, choice: Choice) -> Option<Objection> {
     let to = choice.region;
-    if choice.obstacle == Some(Obstacle::Router) {
+    // A target that has just stopped answering has another obstacle, which the other guards do not see yet.
+    if member.router == Router::Fails && needs_router(member, to) {
         return Some(Objection::RouterFails);
     }
     if member.router == Router::LeadsElsewhere {

@@ -11,7 +11,9 @@ use crate::decide::placement::observe::control::{can_adopt, take_control, unknow
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::serving::serving;
 use crate::decide::placement::offers::Serving;
-use crate::decide::placement::service_state::{ACTIVE, Application, Clients, Control, RegionId, Traffic, Writes};
+use crate::decide::placement::service_state::{
+    ACTIVE, Application, Clients, Control, Database, RegionId, Traffic, Writes,
+};
 use crate::decide::placement::work::{Action, Conflict, RequiredWork, breaks_silence};
 use crate::decide::regions::stored::{active_directions, roles_after_move, store_roles, wake_at};
 use crate::decide::sizes::differences::compare_after_move;
@@ -66,7 +68,10 @@ fn find(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, work: &Requir
         }
         _ => false,
     };
-    let fails_clients = has_traffic && member[conflict.1].application == Application::Down;
+    let fails_clients = match conflict.0 {
+        Conflict::TrafficAtStandby => member[conflict.1].database == Database::Down,
+        _ => has_traffic && member[conflict.1].application == Application::Down,
+    };
     let conflict = ReportedConflict { conflict, first_offer, is_silenced, offers_discard, has_traffic, fails_clients };
     let reported = inputs.decider.state(assessment.direction(ACTIVE).index).reported_conflict;
     (!is_reported || reported != Some(conflict)).then_some(Finding::Conflict(conflict))

@@ -68,8 +68,8 @@ pub(crate) struct Region {
     pub(crate) succession: Succession,
     /// True if the journal says that it has yet to become a standby.
     pub(crate) awaits_rejoin: bool,
-    /// True if a move there was given up during this outage, or if the last move left an application there that
-    /// is not seen to work.
+    /// True if a move there was given up during this outage. The same holds for an application that is not seen to
+    /// work, if the last move left it or its machines do not answer.
     pub(crate) was_tried: bool,
     /// Its place when the regions are sorted by their exact loss, and then by the duration of their plans.
     pub(crate) rank: usize,
@@ -480,7 +480,11 @@ impl ServiceState {
 
     /// True if the region has the clients, and acknowledges their writes.
     pub(crate) fn serves(&self, id: RegionId) -> bool {
-        let is_healthy = if id == ACTIVE { self.outage.is_none() } else { self[id].fitness == Fitness::Ready };
+        let is_healthy = match id {
+            ACTIVE => self.outage.is_none(),
+            // A cold standby is ready for a move, and serves nobody until that has started it.
+            _ => self[id].fitness == Fitness::Ready && !self[id].fails_clients(),
+        };
         self[id].database.can_serve() && is_healthy && self.has_clients(id)
     }
 

@@ -2,8 +2,10 @@
 //! that loss (S18). The plan still waits for its health before it moves traffic.
 
 use crate::decide::context::Inputs;
+use crate::decide::regions::stored::active_directions;
 use crate::detect::detector::Detector;
 use crate::model::{Health, MonoTime, Now, ProbeName, ScenarioSettings};
+use crate::plan::application::application_probes;
 use crate::plan::application::standby_needs_writer;
 use crate::plan::fall_budget;
 
@@ -21,7 +23,7 @@ pub(crate) fn fails_for_lost_primary(
         (recorded <= now.wall).then(|| now.mono_of(recorded))
     };
     let healthy_at = application.last_up.or_else(before_restart);
-    let (Some(healthy_at), Some(_)) = (healthy_at, application.failing_since()) else { return false };
+    let (Some(healthy_at), Some(failing_since)) = (healthy_at, application.failing_since()) else { return false };
     let has_failed_with = |primary: &Detector| {
         let uncertainty = application.settings.interval.get() + fall_budget(&primary.settings);
         lost_after(inputs, now, scenario, primary).is_some_and(|at| at <= healthy_at + uncertainty)
@@ -29,6 +31,17 @@ pub(crate) fn fails_for_lost_primary(
     let mut primaries = scenario.replication.iter().filter_map(|pair| inputs.monitor.detector(pair.primary.as_ref()?));
     primaries.any(has_failed_with)
         && (application.fails_with_answer() || standby_needs_writer(inputs.settings, scenario))
+        && !does_other_standby_pass(inputs, scenario, failing_since + fall_budget(&application.settings))
+}
+
+/// True if the check of another standby has passed after this time. It lacks the same primary, so the check does not
+/// need that, and a standby that fails has a fault of its own.
+fn does_other_standby_pass(inputs: Inputs<'_>, scenario: &ScenarioSettings, after: MonoTime) -> bool {
+    let directions = active_directions(inputs.settings, inputs, &scenario.service);
+    let others = directions.iter().filter(|other| other.scenario.name != scenario.name);
+    let probes = others.flat_map(|other| application_probes(inputs.settings, other.scenario));
+    let mut detectors = probes.filter_map(|probe| inputs.monitor.detector(probe));
+    detectors.any(|other| other.health() == Some(Health::Up) && other.last_up > Some(after))
 }
 
 /// Returns the last time at which a primary that is now lost is known to have worked.

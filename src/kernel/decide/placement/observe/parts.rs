@@ -152,6 +152,17 @@ pub(super) fn has_standby_application_failed(inputs: Inputs<'_>, now: Now, direc
     })
 }
 
+/// True if the service has processes in the direction's `to`, and none of their probes gets an answer.
+///
+/// The health check of a cold standby fails in any case. Without a database, only this tells a region that is lost from
+/// one that waits to be started.
+pub(super) fn are_machines_silent(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    let processes = inputs.decider.parts().of(direction.service()).processes.iter();
+    let probes = processes.filter_map(|process| inputs.monitor.detector(process.probes.get(&direction.pair.to)?));
+    let mut probes = probes.peekable();
+    probes.peek().is_some() && probes.all(|probe| !probe.has_current_facts(now.mono))
+}
+
 /// True if the application in the direction's `to` is down as it should be, in a region that is seen to be there.
 pub(crate) fn is_standby_idle(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
     let (service, to) = (direction.service(), &direction.pair.to);

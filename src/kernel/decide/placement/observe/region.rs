@@ -5,7 +5,7 @@ use crate::decide::guards::guard::GuardContext;
 use crate::decide::guards::target::{StandbyApplication, fitness_guards};
 use crate::decide::placement::observe::fences::is_target_cut_off;
 use crate::decide::placement::observe::identity::data;
-use crate::decide::placement::observe::parts::has_standby_application_failed;
+use crate::decide::placement::observe::parts::{are_machines_silent, has_standby_application_failed};
 use crate::decide::placement::observe::servers::{Observed, missing_databases};
 use crate::decide::placement::observe::standing::standing;
 use crate::decide::placement::observe::writes::{Measurement, measure};
@@ -38,6 +38,10 @@ pub(super) fn observe_region(
         Health::Down => Application::Down,
         Health::Unknown => Application::Unknown,
     };
+    let is_doubtful = directions.len() > 1
+        && application != Application::Up
+        && (was_left_for_application(inputs, direction)
+            || (database == Database::Absent && are_machines_silent(inputs, now, direction)));
     let mut region = Region {
         is_partly_promoted: database == Database::Writable && !observed.is_target_all_writable(),
         data: data(inputs, observed, direction),
@@ -45,8 +49,7 @@ pub(super) fn observe_region(
         application,
         fitness: fitness(inputs, now, direction, application),
         awaits_rejoin: direction.pending(inputs.ledger).is_some(),
-        was_tried: direction.was_tried(inputs, directions)
-            || (directions.len() > 1 && application != Application::Up && was_left_for_application(inputs, direction)),
+        was_tried: direction.was_tried(inputs, directions) || is_doubtful,
         ..Region::new(database, traffic)
     };
     region.succession = standing(inputs, observed, direction, &region);

@@ -1,7 +1,10 @@
 //! Notices that an outage has become another one: a part that worked when people were told about it has failed since.
 
+use std::time::Duration;
+
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::placement::observe::fault::outage_start;
+use crate::decide::placement::observe::run::interrupted_at;
 use crate::decide::regions::stored::{Direction, open_incident};
 use crate::detect::detector::Detector;
 use crate::journal::queries::has_active_run;
@@ -10,6 +13,9 @@ use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::RunLedger;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{Health, Hold, Now, PolicyDecision, ProbeName, RunResult};
+
+/// A move that has interrupted nothing after this time is held up, as by a router that does not answer.
+const MAX_PREPARATION: Duration = Duration::from_secs(10);
 
 /// True if the incident's failover was denied or aborted, so that no run starts for it by itself.
 pub(super) fn is_refused(ledger: &Ledger, incident: &Incident) -> bool {
@@ -21,9 +27,12 @@ pub(super) fn is_refused(ledger: &Ledger, incident: &Incident) -> bool {
 
 /// True if people have been told about the incident, and nothing more happens without them.
 fn awaits_person(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, incident: &Incident) -> bool {
-    // A run that advances may stop a part itself.
+    // A run that advances may stop a part itself. One that has long been preparing has stopped nothing, and customers
+    // may have been served until this part failed.
     if let Some(run) = inputs.ledger.active_run_of(direction.service()).filter(|run| !run.is_reprotect()) {
-        return run.is_parked() || run.paused.is_some() || now.wall.since(run.started) > run.rto.get();
+        let age = now.wall.since(run.started);
+        let is_held_up = run.counts() && interrupted_at(run).is_none() && age > MAX_PREPARATION;
+        return run.is_parked() || run.paused.is_some() || is_held_up || age > run.rto.get();
     }
     is_refused(inputs.ledger, incident)
         || incident.is_asked_despite_restraint()

@@ -17,7 +17,7 @@ use crate::detect::replication::lineage::{
 };
 use crate::journal::state::run::RunLedger;
 use crate::model::response::service_roles::PendingReason;
-use crate::model::{EffectKind, MonoTime, Now, Role, Symptom};
+use crate::model::{EffectKind, Health, MonoTime, Now, Role, Symptom};
 
 /// The number of observations with new writes that this daemon's own cannot explain: an epoch, and a test of the
 /// promotion.
@@ -146,7 +146,9 @@ impl Meter<'_> {
             _ if region.succession != Succession::Current => self.written_to_former_primary(target),
             _ => match target.role() {
                 Some(Role::Primary) => self.written_after_promotion_by_hand(source, target),
-                Some(Role::Replica) if may_lack_log_of(source, target) || self.may_be_promoted_unseen() => {
+                Some(Role::Replica)
+                    if may_lack_log_of(source, target) || self.may_be_promoted_unseen(source, target) =>
+                {
                     Amount::Unknown
                 }
                 Some(Role::Replica) => Amount::None,
@@ -168,9 +170,13 @@ impl Meter<'_> {
         }
     }
 
-    /// True if a standby is silent, and people may have had a reason and the clients to promote it.
-    fn may_be_promoted_unseen(&self) -> bool {
+    /// True if a standby is silent, and people may have had a reason and the clients to promote it. Each database is
+    /// judged by itself: a cache that is down says nothing about the standby of a database that has just restarted.
+    fn may_be_promoted_unseen(&self, source: &Detector, target: &Detector) -> bool {
+        let is_seen = target.health() == Some(Health::Up) && target.has_current_facts(self.now.mono);
         !self.region.database.answers()
+            && !is_seen
+            && source.is_fenced()
             && matches!(self.region.traffic, Traffic::Here | Traffic::Unknown)
             && self.observed.source() == Database::Fenced
             && self.inputs.ledger.roles.get(self.direction.service()).is_none_or(|roles| roles.fenced_by.is_none())
