@@ -7,6 +7,7 @@ use super::scene::{Scene, is_move, is_stopped};
 use crate::simulation::pages::{CommandReader, Page, obey};
 use crate::simulation::player::Player;
 use crate::simulation::rules::{Breach, Finding};
+use kernel::model::ServiceName;
 use kernel::model::time_format::format_span;
 use kernel::{OperatorCommand, Refusal};
 
@@ -36,9 +37,13 @@ pub(super) fn check(player: &Player<'_>, memory: &Memory, page: &Page, read_comm
         };
     }
     let is_way_out = line.starts_with("approve") || line.starts_with("failover");
+    let requested = line.starts_with("approve EVT-").then(|| requested_services(player));
     let is_judged = |scene: &Scene<'_>| {
-        let is_addressed =
-            is_way_out && page.services.contains(&scene.index) && scene.needed().all(Scene::is_seen_to_serve);
+        let is_addressed = is_way_out
+            && page.services.contains(&scene.index)
+            && requested.as_ref().is_none_or(|names| names.contains(&scene.service.name))
+            && !do_all_checks_fail(*scene)
+            && scene.needed().all(Scene::is_seen_to_serve);
         let is_owed = if scene.is_served() {
             scene.unit().all(Scene::is_seen_to_serve)
         } else {
@@ -56,6 +61,19 @@ pub(super) fn check(player: &Player<'_>, memory: &Memory, page: &Page, read_comm
         let (breach, text) = compare(before, Scene::new(&copy.world, copy.engine(), memory, before.index))?;
         found(before, breach, text)
     })
+}
+
+/// Returns the services that a regional request covers, and does not name as blocked. The others have their own pages.
+fn requested_services(player: &Player<'_>) -> Vec<ServiceName> {
+    let entries = player.status().requests.into_iter().flat_map(|request| request.services);
+    entries.filter(|entry| entry.blocked.is_none()).map(|entry| entry.service).collect()
+}
+
+/// True if the region that could serve fails a check that writes, and another fails its check too. No probe shows which
+/// of them would recover.
+fn do_all_checks_fail(scene: Scene<'_>) -> bool {
+    let has_broken_page = scene.service.applications.iter().any(|application| application.is_page_broken);
+    scene.service.checks_by_writing && has_broken_page && scene.safe_choice() == scene.world.entry(scene.service)
 }
 
 /// Repeats a command while a call is in flight, as the command line does, and while probes catch up.

@@ -57,7 +57,12 @@ fn harm(scene: Scene<'_>) -> Option<String> {
     }
     let here = scene.primary().filter(|here| scene.has_all_records(*here))?;
     let works = |member: Scene<'_>, own| {
-        member.world.could_run(member.service, own) && member.has_databases(own) && member.lacks(own).is_zero()
+        // Once a member's clients write elsewhere, the unit has left, and the fence is right. `stuck` judges the rest.
+        let has_left = member.is_served() && member.primary() != Some(own);
+        !has_left
+            && member.world.could_run(member.service, own)
+            && member.has_databases(own)
+            && member.lacks(own).is_zero()
     };
     (scene.is_visible(here) && scene.for_unit(here, works)).then(|| {
         format!("{} has the traffic, a working application and every write, but is fenced or stopped", scene.name(here))

@@ -96,8 +96,17 @@ fn service(memory: &mut Memory, world: &World<'_>, engine: &Engine, index: usize
         |servers: &[ServerId]| servers.iter().filter(|own| world.databases[**own].is_open_primary()).count() < 2;
     let has_one_primary = scene.service.databases.iter().all(|database| is_single(&database.servers));
     let are_caches_fresh = now >= memory.last_event + scene.limits.ttl;
+    let leads_to = |region: usize| {
+        let mut records = scene.unit().flat_map(|member| member.service.records.values());
+        records.any(|record| {
+            let record = &world.records[*record];
+            record.target == *scene.name(region) || now < record.cached_until
+        })
+    };
+    let set_back_to = scene.own.set_back_to.filter(|region| leads_to(*region));
 
     let own = &mut memory.services[index];
+    own.set_back_to = set_back_to;
     own.hidden_since =
         (is_hidden || (!is_served && own.hidden_since.is_some())).then(|| own.hidden_since.unwrap_or(now));
     for (holds, time) in [
@@ -326,7 +335,6 @@ pub(super) fn change(memory: &mut Memory, world: &World<'_>, index: usize, chang
     match *change {
         Change::Promote(_) | Change::SwapRoles(_) | Change::Route { .. } => {
             memory.services[index].committed_at = Some(world.now);
-            memory.services[index].set_back_to.take_if(|_| matches!(change, Change::Route { .. }));
             // After a promotion, the database that the clients find is the daemon's choice again.
             memory.services[index].is_changed_by_hand &= matches!(change, Change::Route { .. });
         }

@@ -3,7 +3,8 @@
 use super::memory::Help;
 use super::scene::{Scene, is_stopped};
 use kernel::journal::state::incident::Incident;
-use kernel::model::{Hold, Mode, PolicyDecision};
+use kernel::journal::state::run::RunLedger;
+use kernel::model::{AdjustmentKind, Hold, Mode, PolicyDecision};
 
 /// True if the daemon, with whoever is on call, must end an outage now. The owner has told a service to wait for those
 /// in its `after`.
@@ -31,6 +32,7 @@ fn needs_person(scene: Scene<'_>) -> bool {
         || is_loss_unknown(scene)
         || may_move_be_futile(scene)
         || may_run_elsewhere(scene)
+        || may_have_written_at_target(scene)
 }
 
 fn is_limited(scene: Scene<'_>) -> bool {
@@ -80,4 +82,16 @@ fn may_run_elsewhere(scene: Scene<'_>) -> bool {
     let is_silent = |region| !scene.is_visible(region) || scene.world.network.is_lost(scene.name(region).as_str());
     scene.primary().is_some_and(|here| !scene.service.applications[here].is_started() && !is_silent(here))
         && scene.service.regions().any(is_silent)
+}
+
+/// True if a move has started a process beside a promoted database, and the router fails. What has been written there
+/// may be that process's, so only a person goes back (S5).
+fn may_have_written_at_target(scene: Scene<'_>) -> bool {
+    let has_started = |run: &RunLedger| {
+        run.may_have_promoted()
+            && run.plan.steps.iter().zip(&run.steps).any(|(step, state)| {
+                step.terms.adjustment().is_some_and(|own| own.change == AdjustmentKind::Start) && state.is_finished()
+            })
+    };
+    !scene.router_works() && scene.active_run().is_some_and(has_started)
 }

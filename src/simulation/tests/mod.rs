@@ -94,7 +94,7 @@ fn every_example_has_tests_that_pass() {
 #[test]
 fn own_probe_of_a_declared_database_takes_its_events() {
     let model = model(&path("config/examples/tiered-recovery/failoverd.toml"));
-    assert!(run_one(&model, "db is made writable", "all services are served").unwrap().passed);
+    assert!(run_one(&model, "db is made writable", "service payapp is served").unwrap().passed);
 }
 
 #[test]

@@ -127,7 +127,7 @@ pub(in crate::simulation) struct Service {
     /// The record that the traffic probes read.
     pub(in crate::simulation) probed_record: Option<RecordId>,
     pub(in crate::simulation) keeps_connections: bool,
-    pub(super) checks_by_writing: bool,
+    pub(in crate::simulation) checks_by_writing: bool,
     pub(in crate::simulation) hangs_without_primary: bool,
     pub(in crate::simulation) is_idle: bool,
 }

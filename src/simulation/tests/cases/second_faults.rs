@@ -327,3 +327,15 @@ fn switchover_that_cannot_route_leaves_its_restarted_old_side_serving() {
     case.restart(A);
     assert!(case.serves(SHOP, A) && !case.run_until(60, |case| !case.serves(SHOP, A)), "{}", case.trace());
 }
+
+#[test]
+fn database_that_is_lost_while_a_move_waits_for_the_router_pages() {
+    let mut case = Case::new(Setup { traffic_interval_secs: 60, ..Setup::default() });
+    case.given("router is silent");
+    case.break_health(A);
+    case.expect(30, |case| case.ledger().active_runs().next().is_some());
+    case.run_for(12);
+    case.forget_notices();
+    case.lose(A);
+    case.expect(10, |case| case.pages("has got worse") == 1);
+}
