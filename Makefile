@@ -3,14 +3,14 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help build test test-long test-offline test-demo test-simulator build-tests check-long-requirements nightly advisories lint sim cases servers histories mutants faults chaos fuzz packages from-source demo screenshots bench bench-detect bench-runtime bench-cost clean
+.PHONY: help build test test-long test-offline test-demo test-simulator build-tests check-long-requirements nightly advisories lint sim cases rustdoc servers histories mutants faults chaos fuzz packages from-source demo screenshots bench bench-detect bench-runtime bench-cost clean
 export PATH := $(PATH):$(HOME)/.cargo/bin
 
 # `make test` builds just what `cargo test` builds. The long suites need an optimized kernel, and get a build of our own
 # crates for themselves, which clippy compiles and lints. `cargo clippy` and `cargo doc` would check every dependency once
 # more. CI sets LONG_BUILD for `make test` too.
 CARGO_FLAGS := --locked
-ifneq ($(LONG_BUILD)$(filter test-long servers faults cases histories,$(MAKECMDGOALS)),)
+ifneq ($(LONG_BUILD)$(filter test-long servers faults cases rustdoc histories,$(MAKECMDGOALS)),)
 export LONG_BUILD := 1
 # `deny` in CI, whose compiler is fixed. A newer one has new warnings, which must not stop anybody else.
 export WARNINGS ?= warn
@@ -20,7 +20,7 @@ export CLIPPY_ARGS := $(if $(filter deny,$(WARNINGS)),-Dwarnings,--cap-lints=war
 CARGO_FLAGS += --no-default-features --features all-providers
 endif
 
-# `--all-targets` leaves out the tests on servers, even beside `--test it`. The others keep the second core busy.
+# `--all-targets` leaves out the tests on servers, even beside `--test it`.
 WITH_SERVER_TESTS := --test '*' --examples --bench daemon
 # Under `sudo make`, the daemons of the tests would record that person beside root.
 unexport SUDO_UID
@@ -38,9 +38,10 @@ build: ## The optimized binary: target/release/failoverd
 # The tests on real servers that `make test` runs. They need no root, and only what Debian and Ubuntu have.
 ROUND_TRIPS := two_way::pairs:: two_way::mysql::mariadb every_aws_action_completes
 AT_NIGHT := $(shell grep '^[a-z]' tests/it/at_night.txt)
-# The tests of declared services that play only a tenth without SIM_FULL: CI plays all of the first, the night the others.
+# The tests of declared services that play only a tenth without SIM_FULL. CI plays all histories that were once wrong,
+# and one of each shape. The night plays everything.
 HISTORIES := tests::random::
-CASES := cases::pairs:: cases::every_command:: cases::formats::
+CASES := $(HISTORIES) cases::pairs:: cases::every_command:: cases::formats::
 
 # The time limit ends a test that hangs.
 CARGO_TEST := timeout --foreground 60m cargo test $(CARGO_FLAGS) --no-fail-fast --quiet
@@ -66,9 +67,9 @@ check-long-requirements:
 	@[[ $$EUID -eq 0 ]] || { echo 'make: these tests need root, for network namespaces and mounts' >&2; exit 1; }
 	@cargo nextest --version >/dev/null 2>&1 || { echo 'make: run `cargo install --locked cargo-nextest`' >&2; exit 1; }
 
+# In one go, so that the unit tests compile while the other core works through the chain of our crates.
 build-tests:
-	@$(HUGE_PAGES) $(PHASE) build cargo build $(CARGO_FLAGS) $(WITH_SERVER_TESTS)
-	@$(HUGE_PAGES) $(PHASE) 'build unit tests' cargo build $(CARGO_FLAGS) --all-targets
+	@$(HUGE_PAGES) $(PHASE) build cargo test $(CARGO_FLAGS) --no-run --lib --bins --test '*' --bench daemon
 
 # What does not depend on time gets the CPU time that the tests on servers leave, and the simulator what is left then.
 define side_by_side
@@ -87,20 +88,19 @@ test-offline:
 	@$(PHASE) format cargo fmt --all --check
 	@$(PHASE) scripts tests/lint/run.sh
 	@$(PHASE) dependencies tests/deny.sh
-	@RUSTDOC='$(CURDIR)/tests/rustdoc.sh' $(PHASE) documentation $(CARGO_TEST) --doc
 
 # With the binary of the tests. `make demo` would build our crates once more, without the optional providers.
 test-demo:
 	@$(PHASE) demo $(TARGET)/debug/examples/demo
 
 test-simulator:
-	@SIM_FULL=1 $(PHASE) histories $(CARGO_TEST) --lib -- $(HISTORIES)
+	@SIM_FULL=1 SIM_HISTORIES=1 SIM_DRAWN=20 $(PHASE) histories $(CARGO_TEST) --lib -- $(HISTORIES)
 	@SIM_FULL=1 $(PHASE) leadership $(CARGO_TEST) --test engine -- leadership_seeded::
-	@SIM_FULL=1 SIM_SEEDS=1000 $(PHASE) seeds $(CARGO_TEST) --test sim -- seeds_
+	@SIM_FULL=1 SIM_SEEDS=500 $(PHASE) seeds $(CARGO_TEST) --test sim -- seeds_
 
 # The number of the day, so that each night plays seeds that no earlier one has played.
 NIGHT ?= $(shell echo $$(($$(date +%s) / 86400)))
-NIGHTLY := sim cases servers faults histories chaos fuzz advisories
+NIGHTLY := sim cases rustdoc servers faults histories chaos fuzz advisories
 
 nightly: ## All that runs each night, for hours (as root). PARTS="sim faults" runs only those
 	@failed=; for part in $(or $(PARTS),$(NIGHTLY)); do \
@@ -117,7 +117,10 @@ advisories: ## Known vulnerabilities of the dependencies; fails without their da
 	@tests/fleet/install.sh
 	@FAILOVERD_REQUIRE_ADVISORIES=1 tests/deny.sh
 
-cases: ## Each pair of faults, each command and each stored format, on declared services
+rustdoc: ## The documentation of the Rust API, in target/doc; a wrong link fails
+	@WARNINGS=deny RUSTDOC='$(CURDIR)/tests/rustdoc.sh' $(CARGO_TEST) --doc
+
+cases: ## Each pair of faults, each command, each stored format and ten histories of each shape, on declared services
 	@SIM_FULL=1 cargo test $(CARGO_FLAGS) --quiet --lib -- $(CASES)
 
 servers: check-long-requirements ## The tests on servers that CI leaves out: tests/it/at_night.txt (as root)

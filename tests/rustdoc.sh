@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Stands in for rustdoc below `cargo test`: writes the documentation, where a wrong link fails CI, before it runs the
+# Stands in for rustdoc below `cargo test`: writes the documentation, where a wrong link fails, before it runs the
 # examples in it. It takes what is built already; `cargo doc` would check every dependency first, which takes minutes.
 set -euo pipefail
 if [[ " $* " == *" --test "* ]]; then
