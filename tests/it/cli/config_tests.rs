@@ -150,8 +150,8 @@ fn random_histories_print_a_test_that_fails_for_the_same_reason() {
     let (code, out, _) = search("30s", &["--random", "3"]);
     assert_eq!((code, out.as_str()), (0, "# 3 histories from seed 1: no rule is broken\n"));
 
-    // A deploy now outlasts the confirmation.
-    let (code, out, _) = search("1s", &["--random", "10", "--seed", "30"]);
+    // A deploy now outlasts the confirmation. A new lot changes which seeds draw one, here and in the manual.
+    let (code, out, _) = search("1s", &["--random", "10", "--seed", "65"]);
     assert!(code == 1 && out.contains("given = [\n  \"10s: application of shop is deployed in east\",\n]"), "{out}");
     std::fs::write(dir.path().join("found.test.toml"), &out).expect("written");
     let played: Value =
