@@ -50,7 +50,7 @@ await press(alice, "Deny");
 await sees(alice, "Fail over shop to us-east-1 after all?");
 assert.equal(await button(alice, "Deny").count(), 0);
 await press(alice, "Approve");
-await sees(alice, "shop runs in us-east-1 since the failover");
+await sees(alice, "shop is up, and runs in us-east-1 since the failover");
 servers.push(redis(west));
 await sees(alice, "us-west-2 is not a standby of shop");
 await inspect(alice);

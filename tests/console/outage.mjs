@@ -42,7 +42,7 @@ await look("run");
 broken.delete("/scale-api");
 await press(page, "Retry");
 await sees(page, "RTO met");
-await sees(page, "shop runs in us-west-2 since the failover");
+await sees(page, "shop is up, and runs in us-west-2 since the failover");
 assert.equal(posted.filter(({ path }) => path === "/move-traffic").length, 1);
 const [run] = JSON.parse((await cli("runs --json")).out);
 assert.equal(run.trigger, `approved by ${way === "link" ? "alice (signed link)" : "alice@shop.example (oidc:sre)"}`);
