@@ -82,7 +82,7 @@ impl Barriers {
                 driver.delegated.iter().chain(routes).filter(|own| !run.is_step_ready(own.step)).peekable();
             if unready.peek().is_some()
                 && can_advance(ledger, driver, run)
-                && !is_waited_for_in_vain(inputs, now, driver, run)
+                && !has_only_overdue_checks(inputs, now, driver, run)
             {
                 barriers.unprepared.extend(unready.map(|shared| shared.with.clone()));
             }
@@ -148,7 +148,7 @@ fn can_advance(ledger: &Ledger, driver: &Driver, run: &RunLedger) -> bool {
 ///
 /// The name that it shares with its lead still leads to the old region. Holding that name back does this service no
 /// good, and would keep the others down for as long as one health check fails.
-fn is_waited_for_in_vain(inputs: Inputs<'_>, now: Now, driver: &Driver, run: &RunLedger) -> bool {
+fn has_only_overdue_checks(inputs: Inputs<'_>, now: Now, driver: &Driver, run: &RunLedger) -> bool {
     let is_overdue_check = |step: StepIndex| {
         matches!(run.plan.steps[step].work, Work::VerifyProbe { .. })
             && now.wall.since(run.ready_at(step)) >= overrun_time(inputs, run, step)
