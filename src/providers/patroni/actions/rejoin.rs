@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use super::readiness::check_access;
-use super::stranded::{Surplus, fetch_log};
+use super::stranded::{Surplus, fetch_log, find_twin_timeline};
 use super::wal::Log;
 use crate::patroni::client::config::{DynamicConfig, RejoinRecord, plain_name};
 use crate::patroni::client::http::read_urls;
@@ -46,6 +46,8 @@ struct Server {
     log: Log,
     /// The position from which it has WAL that the source lacks.
     fork: Option<u64>,
+    /// True if it was promoted at the same position as the source, and to the same timeline.
+    is_twin: bool,
 }
 
 /// The state of both clusters.
@@ -192,14 +194,18 @@ impl Rejoin {
                 stream_problem = replication_problem(&session, &source_leader, deadline).await?;
             }
             let log = fetch_log(&session, deadline).await?;
-            servers.push(Server { member, session, log, fork: None });
+            servers.push(Server { member, session, log, fork: None, is_twin: false });
         }
         // It is read last, so that no member that follows it seems to be ahead.
         let source_log = fetch_log(&source_leader, deadline).await?;
         for server in &mut servers {
-            // A former primary cannot have received the source's current timeline, so it has one of its own.
-            let twin = if own.config.is_detached() { server.log.shared_timeline_start(&source_log) } else { None };
-            server.fork = twin.or_else(|| server.log.fork_from(&source_log));
+            let twin = match own.config.is_detached() {
+                true => {
+                    find_twin_timeline((&server.session, &server.log), (&source_leader, &source_log), deadline).await?
+                }
+                false => None,
+            };
+            (server.fork, server.is_twin) = (twin.or_else(|| server.log.fork_from(&source_log)), twin.is_some());
         }
         Ok(Survey { own, source, source_log, servers, silent, primary, stream_problem })
     }
@@ -269,7 +275,7 @@ impl Rejoin {
             if !config.uses_rewind() {
                 return Err(Failure::refused(NO_REWIND));
             }
-            if leader.log.shared_timeline_start(&survey.source_log).is_some() {
+            if leader.is_twin || leader.log.shared_timeline_start(&survey.source_log).is_some() {
                 // pg_rewind would take the two timelines for one, and corrupt the data.
                 return Err(Failure::refused(format!(
                     "it cannot be rewound, because both were promoted at one position: {REBUILD}"

@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use super::wal::{CommitCounter, Log};
+use crate::postgres::agent::node::twins::Sample;
 use crate::postgres::client::{Session, parse_count};
 use crate::postgres::replication::timeline::history_query;
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
@@ -35,6 +36,30 @@ pub(super) async fn fetch_log(session: &Session, deadline: Instant) -> Result<Lo
     Ok(Log::new(timeline, &session.query_value(&history_query(timeline), deadline).await?, parse_count(end)?))
 }
 
+async fn fetch_segment_bytes(session: &Session, deadline: Instant) -> Result<u64, Failure> {
+    let sql = "SELECT bytes_per_wal_segment::text FROM pg_control_init() WHERE wal_block_size = 8192";
+    Ok(session.query_count(sql, deadline).await?.clamp(CHUNK_BYTES, 1 << 30))
+}
+
+/// Returns the start of a former primary's timeline, if the source has or had another one of the same number and start.
+pub(super) async fn find_twin_timeline(
+    (session, log): (&Session, &Log),
+    (source, source_log): (&Session, &Log),
+    deadline: Instant,
+) -> Result<Option<u64>, Failure> {
+    // A former primary cannot have received the source's current timeline, so it has one of its own.
+    if let Some(start) = log.shared_timeline_start(source_log) {
+        return Ok(Some(start));
+    }
+    let segment_bytes = fetch_segment_bytes(session, deadline).await?;
+    let Some(sample) = Sample::new((&log.spans, log.end), (&source_log.spans, source_log.end), segment_bytes) else {
+        return Ok(None);
+    };
+    let own = sample.fetch(session, &log.spans, deadline).await?;
+    let theirs = sample.fetch(source, &source_log.spans, deadline).await?;
+    Ok(own.zip(theirs).filter(|(own, theirs)| own != theirs).map(|_| sample.timeline_start))
+}
+
 /// The WAL of one member from the position `fork` on.
 pub(super) struct Surplus<'a> {
     pub(super) session: &'a Session,
@@ -45,9 +70,7 @@ pub(super) struct Surplus<'a> {
 impl Surplus<'_> {
     /// Returns the size of a segment, and the start of the first.
     async fn layout(&self, context: &ActionContext) -> Result<(u64, u64), Failure> {
-        let sql = "SELECT bytes_per_wal_segment::text FROM pg_control_init() WHERE wal_block_size = 8192";
-        let size = self.session.query_count(sql, call_deadline(context, READ_TIMEOUT)).await?;
-        let size = size.clamp(CHUNK_BYTES, 1 << 30);
+        let size = fetch_segment_bytes(self.session, call_deadline(context, READ_TIMEOUT)).await?;
         Ok((size, self.fork - self.fork % size))
     }
 

@@ -1,7 +1,7 @@
 //! Compares the histories of two servers, and counts the commits in WAL segments.
 //! The format is that of `access/xlog_internal.h` and `access/xlogrecord.h`, on a little-endian machine.
 
-use crate::postgres::agent::node::wal::{Span, spans};
+use crate::postgres::agent::node::wal::{Span, segment_file, spans};
 
 const PAGE_BYTES: usize = 8192;
 /// The sizes of the header of a segment's first page, and of its other pages.
@@ -18,7 +18,7 @@ const COMMIT_KINDS: [u8; 3] = [0x00, 0x10, 0x30];
 #[derive(Clone, Debug)]
 pub(super) struct Log {
     /// Oldest first, and never empty.
-    spans: Vec<Span>,
+    pub(super) spans: Vec<Span>,
     pub(super) timeline: u32,
     pub(super) end: u64,
 }
@@ -54,11 +54,9 @@ impl Log {
         self.spans.iter().skip(1).map(|span| span.timeline).collect()
     }
 
-    /// Returns the file of the segment that starts at `start`. A new timeline begins with a copy of its parent's.
+    /// Returns the file of the segment that starts at `start`.
     pub(super) fn segment_name(&self, start: u64, segment_bytes: u64) -> String {
-        let newest = self.spans.iter().rev().find(|span| span.start < start.saturating_add(segment_bytes));
-        let timeline = newest.map_or(self.timeline, |span| span.timeline);
-        format!("{timeline:08X}{:08X}{:08X}", start >> 32, (start & 0xFFFF_FFFF) / segment_bytes)
+        segment_file(&self.spans, start, segment_bytes)
     }
 }
 

@@ -516,6 +516,17 @@ async fn commits_still_wait_for_a_lost_standby_after_a_hold() -> Result<()> {
 
 #[tokio::test]
 async fn abandoned_target_with_the_same_history_is_saved_and_copied() -> Result<()> {
+    rejoin_twin(None).await
+}
+
+/// A promoted standby has no list of the timelines that it began.
+#[tokio::test]
+async fn server_with_the_same_history_is_told_apart_by_its_wal() -> Result<()> {
+    rejoin_twin(Some("ALTER SYSTEM SET failoverd.own_timelines = ''")).await
+}
+
+/// Rejoins a server that was promoted to the same timeline at the same position as its source, after `sql` ran there.
+async fn rejoin_twin(sql: Option<&str>) -> Result<()> {
     let mut fixture = Fixture::start().await?;
     fixture.fence().run().await?;
     fixture.catch_up().verify().await?;
@@ -528,6 +539,10 @@ async fn abandoned_target_with_the_same_history_is_saved_and_copied() -> Result<
         fixture.fence().at_epoch(6).run().await?;
     }
     fixture.lift().run().await?;
+    if let Some(sql) = sql {
+        fixture.east.server.sql(sql).await?;
+        fixture.east.server.sql("SELECT pg_reload_conf()").await?;
+    }
     let mut west = machine(Postgres::from_directory(&fixture.west.data_dir()).await?)?;
     west.configure("west", &fixture.certificates, &[("east", fixture.east.server.url())], "")?;
     west.start_agent().await?;

@@ -22,6 +22,7 @@ mod stranded;
 mod supervisor;
 mod synchronized_slots;
 mod synchronous;
+pub(crate) mod twins;
 pub(crate) mod wal;
 mod wal_retention;
 

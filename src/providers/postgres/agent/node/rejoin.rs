@@ -12,7 +12,8 @@ use super::server::{AUTO_CONF, QUERY_TIMEOUT, Server, action_context, to_failure
 use super::source::Source;
 use super::state::StateFile;
 use super::stranded::{self, Surplus};
-use super::wal::{self, ControlData};
+use super::twins::Sample;
+use super::wal::{self, ControlData, Span};
 use super::{archive, checks, first_standby, progress, slots};
 use crate::postgres::agent::protocol::{FenceState, JobState, NOTE_SEPARATOR, ServerState};
 use crate::postgres::client::connect;
@@ -303,8 +304,10 @@ impl Rejoin<'_> {
         let control =
             self.control_data().await?.filter(|control| control.system_identifier == source.system_identifier);
         let (surplus, method) = match &control {
-            Some(control) => self.compare(control, source, position).await,
-            None => (Surplus::Unknown, Method::Copy),
+            Some(control) if !self.is_twin(control, source, position).await? => {
+                self.compare(control, source, position).await
+            }
+            _ => (Surplus::Unknown, Method::Copy),
         };
         if self.state.get().slots.is_empty() && method != Method::Repoint {
             self.state.update(|state| state.slots = slots::read(server));
@@ -313,17 +316,33 @@ impl Rejoin<'_> {
         Ok((survey, if self.state.get().is_dirty { Method::Copy } else { method }))
     }
 
-    async fn compare(&self, control: &ControlData, source: &Source, position: Option<u64>) -> (Surplus, Method) {
+    fn own_spans(&self, control: &ControlData) -> Vec<Span> {
         let history = fs::read_to_string(self.server.file(&format!("pg_wal/{:08X}.history", control.timeline)));
-        let own = wal::spans(control.timeline, &history.unwrap_or_default());
+        wal::spans(control.timeline, &history.unwrap_or_default())
+    }
+
+    /// True if the source has had a timeline with the number and start of this server's, but with other WAL.
+    async fn is_twin(&self, control: &ControlData, source: &Source, position: Option<u64>) -> Result<bool, Failure> {
+        if self.server.is_guarded() && source.own_timelines.contains(&control.timeline) {
+            return Ok(true);
+        }
+        let (own, end) = (self.own_spans(control), position.unwrap_or(control.redo));
+        let sample = Sample::new((&own, end), (&source.spans, source.position), control.segment_bytes);
+        let Some(sample) = sample else { return Ok(false) };
+        let deadline = Instant::now() + READ_TIMEOUT;
+        let theirs = sample.fetch(&connect(self.url, None, deadline).await?, &source.spans, deadline).await?;
+        Ok(sample.read(self.server.data_dir.path(), &own).zip(theirs).is_some_and(|(own, theirs)| own != theirs))
+    }
+
+    async fn compare(&self, control: &ControlData, source: &Source, position: Option<u64>) -> (Surplus, Method) {
+        let own = self.own_spans(control);
         let is_standby = !self.server.is_guarded();
         // Two primaries on one timeline cannot be compared.
         let Some(spans) = wal::diverged_spans(&own, &source.spans).filter(|spans| is_standby || !spans.is_empty())
         else {
             return (Surplus::Unknown, Method::Copy);
         };
-        let is_twin = !is_standby && source.own_timelines.contains(&control.timeline);
-        if is_twin || (spans.is_empty() && position.unwrap_or(control.redo) > source.position) {
+        if spans.is_empty() && position.unwrap_or(control.redo) > source.position {
             return (Surplus::Unknown, Method::Copy);
         }
         let surplus = match spans[..] {

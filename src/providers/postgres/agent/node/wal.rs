@@ -59,6 +59,13 @@ pub(crate) fn spans(timeline: u32, history: &str) -> Vec<Span> {
     ended.chain([(timeline, None)]).map(span).collect()
 }
 
+/// Returns the file of the segment that starts at `start`. A new timeline begins with a copy of its parent's.
+pub(crate) fn segment_file(spans: &[Span], start: u64, segment_bytes: u64) -> String {
+    let newest = spans.iter().rev().find(|span| span.start < start.saturating_add(segment_bytes));
+    let timeline = newest.map_or(1, |span| span.timeline);
+    format!("{timeline:08X}{:08X}{:08X}", start >> 32, (start & 0xFFFF_FFFF) / segment_bytes)
+}
+
 /// Returns the parts of `own` that are not in the history of `source`. Empty if both are on the same timeline, and
 /// `None` if they share none.
 pub(crate) fn diverged_spans(own: &[Span], source: &[Span]) -> Option<Vec<Span>> {
