@@ -182,8 +182,13 @@ impl Part for RdsPart {
                 }
             }
             Stage::Promote => {
+                // With three regions, the replica follows the former primary until it has been replaced.
+                let others = change.sites.iter().filter(|site| ![from.region, to.region].contains(&site.region));
+                let others = others.filter(|_| purpose != Purpose::Switchover);
+                let former: String =
+                    others.map(|site| format!(" or {}:{}", site.region, site.settings.instance)).collect();
                 let promote = json!({
-                    "region": to.region, "instance": to.settings.instance, "replica_of": format!("{FENCED_OR}{primary}"),
+                    "region": to.region, "instance": to.settings.instance, "replica_of": format!("{FENCED_OR}{primary}{former}"),
                     "service": change.qualified_name(),
                 });
                 vec![PartStep::of("promote", Verb::PromoteReadReplica, promote).timeout(minutes(30))]

@@ -24,6 +24,9 @@ use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionResult, ReadyContext, TryAction};
 use model::{Applied, Aspect, Finding, Observed, Verified};
 
+/// The region of a former primary may still be lost, and the outage lasts while it is asked.
+const FORMER_PRIMARY_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// Promotes a read replica to a standalone database.
 ///
 /// Any instance that is not a replica counts as promoted, because RDS does not record a former source. `replica_of`
@@ -114,7 +117,8 @@ impl PromoteReadReplica {
         } else {
             Replication::from_instance(db_instance).promotion_blocker(name)
         };
-        match self.source_mismatch(source).or_else(|| self.switchover_blocker(db_instance)).or(replication_ended) {
+        let mismatch = self.source_mismatch(source).filter(|_| self.former_primary(source).is_none());
+        match mismatch.or_else(|| self.switchover_blocker(db_instance)).or(replication_ended) {
             Some(reason) => Err(Failure::refused(reason)),
             None => check_epoch(context, name, db_instance.tag_list()),
         }
@@ -151,6 +155,19 @@ impl PromoteReadReplica {
         let expected = self.params.primary()?;
         (!is_same_instance(expected, source))
             .then(|| format!("{} is a replica of {source}, not of {expected}", self.params.instance))
+    }
+
+    /// Returns the region and the name of the source, if `replica_of` lists it as a former primary.
+    fn former_primary(&self, source: &str) -> Option<(&str, &str)> {
+        self.params.former_primaries().find(|former| is_same_instance(former, source))?.split_once(':')
+    }
+
+    /// True if the replica was left with a former primary. The daemon knows that from its last move, and has asked a
+    /// person to accept the loss. A source that is a replica itself makes a chain, whose lag the probe understates.
+    async fn follows_former_primary(&self, context: &ActionContext, source: &str) -> bool {
+        let Some((region, name)) = self.former_primary(source) else { return false };
+        let found = find_instance(&self.clients, region, name, call_deadline(context, FORMER_PRIMARY_TIMEOUT)).await;
+        !matches!(found, Ok(Some(former)) if replication_source(&former).is_some())
     }
 }
 
@@ -207,7 +224,9 @@ impl TryAction for PromoteReadReplica {
                 Observed::InProgress { evidence: format!("{name} is not a replica and is {status}") }
             });
         };
-        if let Some(reason) = self.source_mismatch(source) {
+        if let Some(reason) = self.source_mismatch(source)
+            && !self.follows_former_primary(context, source).await
+        {
             return Ok(Observed::Impossible { reason });
         }
         let evidence = format!("{name} is a replica of {source} and is {status}");

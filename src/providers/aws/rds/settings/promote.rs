@@ -38,7 +38,8 @@ pub struct RdsPromoteReadReplica {
     pub instance: String,
     /// The primary: its DB instance identifier, `REGION:IDENTIFIER`, or its ARN. A replica of another instance is refused.
     /// So is an instance that `rds.fence` has fenced, unless you write `fenced or PRIMARY`. Its fence is then lifted,
-    /// with the permissions of `rds.fence`.
+    /// with the permissions of `rds.fence`. `PRIMARY or REGION:IDENTIFIER` also accepts a replica that still follows
+    /// that former primary, although readiness does not.
     #[serde(default)]
     pub replica_of: Option<String>,
     /// Name of the promoted service, for the guard "one promotion per service and epoch" (default: the value of
@@ -58,7 +59,16 @@ impl RdsPromoteReadReplica {
 
     /// Returns the primary that `replica_of` names.
     pub(crate) fn primary(&self) -> Option<&str> {
-        self.replica_of.as_deref().map(|text| text.trim_start_matches(FENCED_OR))
+        self.sources().next()
+    }
+
+    /// Returns the instances that `replica_of` names after the primary.
+    pub(crate) fn former_primaries(&self) -> impl Iterator<Item = &str> {
+        self.sources().skip(1)
+    }
+
+    fn sources(&self) -> impl Iterator<Item = &str> {
+        self.replica_of.iter().flat_map(|text| text.trim_start_matches(FENCED_OR).split(" or "))
     }
 
     pub(crate) fn lifts_fence(&self) -> bool {

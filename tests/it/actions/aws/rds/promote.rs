@@ -72,6 +72,17 @@ async fn wrong_or_missing_replica_is_not_changed() -> Result<()> {
 }
 
 #[tokio::test]
+async fn replica_that_still_follows_a_former_primary_is_promoted() -> Result<()> {
+    let (moto, _) = setup_replica().await?;
+    let replica_of = "fenced or eu-west-1:shop or us-east-1:shop";
+    let params = json!({ "region": WEST, "instance": "shop-replica", "replica_of": replica_of });
+    let action = ActionUnderTest::new(KIND, params, &aws_clients(moto.port()));
+    action.run().await?;
+    assert_eq!(moto.calls_of(PROMOTE).await?.len(), 1);
+    Ok(())
+}
+
+#[tokio::test]
 async fn denied_permit_makes_no_call() -> Result<()> {
     let (moto, action) = setup_replica().await?;
     let action = action.overtaken();
