@@ -38,6 +38,8 @@ pub(crate) struct ScenarioState {
     pub(crate) reports_requested: Option<MonoTime>,
     /// The probes of the condition that have been seen working during the open incident.
     pub(crate) working_parts: Option<Vec<ProbeName>>,
+    /// The way out that people were told of while the failover is blocked.
+    pub(crate) told_way_out: Option<ToldWayOut>,
     /// The time at which the decision may change without new events.
     pub(crate) wake: Option<MonoTime>,
     /// True if only a new event can change the scenario.
@@ -81,6 +83,7 @@ impl Default for ScenarioState {
             astray_since: None,
             reports_requested: None,
             working_parts: None,
+            told_way_out: None,
             wake: None,
             is_settled: false,
         }
@@ -158,4 +161,15 @@ mod tests {
         assert_eq!((state.truth, state.lacks_quorum, state.met_since), (Truth::True, true, Some(at(2))));
         assert!(state.unknown_since.is_none() && state.not_before.is_none() && state.wake.is_none());
     }
+}
+
+/// What the last page about a blocked failover could offer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ToldWayOut {
+    /// The name of the hold that has paged.
+    pub(crate) hold: String,
+    /// The best region to move to, and whether that takes an accepted loss.
+    pub(crate) offer: Option<(RegionId, bool)>,
+    /// The last time at which that was still so.
+    pub(crate) confirmed_at: MonoTime,
 }

@@ -7,8 +7,11 @@ use crate::decide::context::DecideContext;
 use crate::decide::decision::{decide, next_step};
 use crate::decide::downtime::Downtime;
 use crate::decide::incident::{self, close_as_replaced};
+use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::worsening::{new_faults, unobserved_parts};
+use crate::decide::placement::service_state::{ACTIVE, Answer, Outage, OutageStage, Run, Writes};
 use crate::decide::regions::stored::{Direction, open_incident, wake_at};
+use crate::decide::state::ToldWayOut;
 use crate::model::{Alert, AlertCause, AlertKey, Importance, NoticeKind, Now, PolicyDecision, ScenarioSettings, Truth};
 use crate::notify::context::Emitter;
 use crate::wording::advice::NextStep;
@@ -21,6 +24,8 @@ const UNOBSERVED: &str = "unobserved_parts";
 const REMINDER: &str = "reminder";
 /// An RTO of seconds must not make a page of each.
 const MIN_REMINDER_INTERVAL: Duration = Duration::from_secs(60);
+/// The time for which a new way out must last. A region that has just returned may soon need no person.
+const WAY_OUT_PATIENCE: Duration = Duration::from_secs(30);
 
 /// Pages with the new fault and the ways out. `directions` are the service's active directions.
 pub(crate) fn page_new_faults(cx: &mut DecideContext<'_>, now: Now, directions: &[Direction<'_>]) {
@@ -59,6 +64,42 @@ pub(crate) fn remind_of_refusal(cx: &mut DecideContext<'_>, now: Now, directions
     if count > 0 && cx.notifier.scenario_mut(owner.index).reasons.insert(Cow::Owned(key)) {
         page(cx, now, directions, |next, scenario| OutageFact::StillDown { next }.of(scenario));
     }
+}
+
+/// Pages again if a failover stays blocked for the same reason, and the command of its page is no longer the way out.
+///
+/// A region may return after "nothing healthy to fail over to" and be of use only on a person's word. The reason is then
+/// unchanged, and the last page names no command.
+pub(crate) fn page_new_way_out(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>) {
+    let (member, directions) = (&assessment.member, &assessment.directions);
+    let earlier = cx.decider.state_mut(directions[0].index).told_way_out.take();
+    let is_open = |outage: Outage| (outage.stage, outage.answer) == (OutageStage::Confirmed, Answer::None);
+    if !member.outage.is_some_and(is_open) || !matches!(member.run, None | Some(Run::Rejoin { .. })) {
+        return;
+    }
+    let incident = open_incident(cx.inputs(), directions).map(|(_, incident)| incident);
+    let Some(PolicyDecision::Hold(hold)) = incident.and_then(|incident| incident.policy_decision.as_ref()) else {
+        return;
+    };
+    let best = assessment.decision.choices.iter().find(|choice| choice.region != ACTIVE && choice.is_offered());
+    let offer = best.map(|choice| (choice.region, choice.loss > Writes::WithinRpo));
+    let current = ToldWayOut { hold: hold.name().to_owned(), offer, confirmed_at: now.mono };
+    let told = match earlier {
+        None if !hold.pages() => return,
+        // A new hold has a page of its own.
+        Some(told) if told.hold == current.hold || !hold.pages() => {
+            if offer.is_none() || offer == told.offer {
+                ToldWayOut { confirmed_at: now.mono, ..told }
+            } else if now.mono < told.confirmed_at + WAY_OUT_PATIENCE {
+                told
+            } else {
+                page(cx, now, directions, |next, scenario| OutageFact::StillDown { next }.of(scenario));
+                current
+            }
+        }
+        _ => current,
+    };
+    cx.decider.state_mut(directions[0].index).told_way_out = Some(told);
 }
 
 fn page(

@@ -74,6 +74,7 @@ fn can_move(inputs: Inputs<'_>, now: Now, probe: &ProbeName) -> bool {
     let mut directions = active_directions(inputs.settings, inputs, service).into_iter();
     !awaits_any_result(inputs, now, service)
         && directions.any(|direction| admit(inputs, now, Request::new(Occasion::Command, direction.scenario)).is_ok())
+        && !advise(inputs, now, service).is_empty()
 }
 
 fn lacks_storage(inputs: Inputs<'_>, probe: &ProbeName) -> bool {

@@ -26,7 +26,7 @@ use crate::run::steps::call::{abandon_calls, apply_step, dispatch_call};
 use crate::run::steps::delegate::{Barriers, abort_together, take_result};
 use crate::run::steps::end::{continue_short, done, end_step, fail_step, time_out};
 use crate::run::steps::growth::stall_reason;
-use crate::run::steps::lost_fence::give_up_lost_fence;
+use crate::run::steps::lost_fence::{give_up_lost_fence, is_waiting_for_other_run};
 use crate::run::steps::outcome::{on_call_lost, on_step_outcome, recheck_target};
 use crate::run::undo::{drive_abort, on_undo_outcome};
 use crate::wording::steps::{CallFailure, StepEvidence, StepFailure};
@@ -146,7 +146,7 @@ fn drive_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: Ste
         !paused && activity.gate.is_none() && activity.deadline.is_some_and(|deadline| now.mono >= deadline);
     match &activity.state {
         ActivityState::Idle if paused || !run.is_step_ready(index) => false,
-        ActivityState::Idle if driver.waits_for(cx.journal.ledger(), index).is_some() => false,
+        ActivityState::Idle if is_waiting_for_other_run(cx.journal.ledger(), now, driver, index) => false,
         ActivityState::Idle if barriers.holds(&run.id, index) => false,
         ActivityState::Idle if driver.delegate_of(index).is_some() => take_result(cx, now, driver, index),
         ActivityState::Idle => begin_step(cx, now, driver, index),

@@ -14,6 +14,7 @@ use crate::plan::critical_path;
 use crate::run::context::RunContext;
 use crate::run::state::activity::ActivityState;
 use crate::run::state::driver::Driver;
+use crate::run::steps::end::stop_of;
 use crate::run::title::step_title;
 use crate::wording::{Lateness, RunFact, SlowStep, StepTitle};
 
@@ -70,7 +71,13 @@ pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driv
     };
     let titled = step.map(|index| (index, step_title(run, index)));
     let step = titled.as_ref().map(|(index, title)| slow_step(now, run, driver, *index, title));
-    let subject = RunFact::Late { lateness, step, advice: &alternatives(cx.inputs(), now, run) }.of(&id);
+    // The page about the stop may have been replaced since, and this one would then be the newest without a command.
+    let advice = alternatives(cx.inputs(), now, run);
+    let stop = titled.as_ref().filter(|_| advice.is_empty()).and_then(|(index, _)| match &run.steps[*index].state {
+        StepState::Parked { reason } => Some(stop_of(cx.inputs(), now, run, driver, *index, without_output(reason))),
+        _ => None,
+    });
+    let subject = RunFact::Late { lateness, step, advice: &advice, stop: stop.as_ref() }.of(&id);
     driver.overdue.has_warned |= warn_at.is_some_and(|at| at <= now.mono);
     cx.notify_run(now, NoticeKind::RunOverdue, Importance::Page, &id, subject);
 }

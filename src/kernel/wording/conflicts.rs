@@ -34,6 +34,11 @@ pub(crate) enum ConflictFact {
     UnknownEpochBeforeUpgrade {
         epoch: Epoch,
     },
+    /// No daemon can have granted that epoch.
+    DamagedEpoch {
+        epoch: Epoch,
+    },
+    RivalIsLost,
     ActiveLostData,
     MoveIsStuck,
     TargetIsLost,
@@ -60,6 +65,8 @@ impl ConflictFact {
             self,
             Self::OtherDaemon { .. }
                 | Self::UnknownEpochBeforeUpgrade { .. }
+                | Self::DamagedEpoch { .. }
+                | Self::RivalIsLost
                 | Self::WritableStandby
                 | Self::TrafficUnknown
         )
@@ -86,6 +93,14 @@ impl fmt::Display for ConflictReport {
             ConflictFact::UnknownEpochBeforeUpgrade { epoch } => format!(
                 "a target holds epoch {epoch}, so the state is older than the servers. It cannot be adopted until \
                  every member of the cluster is upgraded"
+            ),
+            ConflictFact::DamagedEpoch { epoch } => format!(
+                "a target holds epoch {epoch}, which no daemon can have written. No command moves the service until \
+                 you remove that mark"
+            ),
+            ConflictFact::RivalIsLost => format!(
+                "the database in {other} has taken writes beside that in {active}, and is down now. Clients that use it \
+                 are not served: bring it back, or send them to {active}, which lacks those writes"
             ),
             ConflictFact::ActiveLostData => format!(
                 "the database in {active} is empty, older or another one: {other} has data that it lacks, and is not \

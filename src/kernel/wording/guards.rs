@@ -45,6 +45,10 @@ pub(crate) enum Veto<'a> {
     RouterFails {
         active: &'a RegionName,
     },
+    TargetIsSilent {
+        active: &'a RegionName,
+        target: &'a RegionName,
+    },
     OtherServes {
         region: &'a RegionName,
     },
@@ -61,6 +65,11 @@ impl From<Veto<'_>> for Hold {
         let condition = match veto {
             Veto::RouterFails { active } => {
                 format!("the traffic cannot be moved now, so a fence would only cut off the clients of {active}")
+            }
+            Veto::TargetIsSilent { active, target } => {
+                format!(
+                    "the machines in {target} do not answer, so the move would only stop the application in {active}"
+                )
             }
             Veto::OtherServes { region } => format!("{region} has the clients, and takes their writes"),
             Veto::Member { member, shared, obstacle } => {

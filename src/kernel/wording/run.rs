@@ -59,6 +59,7 @@ pub(crate) enum RunFact<'a> {
         lateness: Lateness,
         step: Option<SlowStep<'a>>,
         advice: &'a Advice,
+        stop: Option<&'a Stop<'a>>,
     },
     ReprotectStalls {
         step: SlowStep<'a>,
@@ -196,7 +197,7 @@ impl RunFact<'_> {
             }
             Self::Stopped { step, stop } => format!("run {run} is stopped at step {step} and needs you: {stop}"),
             Self::Continues { step, reason } => format!("run {run} continues at step {step}: {reason}"),
-            Self::Late { lateness, step, advice } => {
+            Self::Late { lateness, step, advice, stop } => {
                 let state = match lateness {
                     Lateness::MayMiss { rto, left } => {
                         format!("may miss the RTO of {}, which ends in {}", format_span(rto), format_span(left))
@@ -208,7 +209,8 @@ impl RunFact<'_> {
                     Lateness::Stalls => "makes no progress".to_owned(),
                     Lateness::StallsInPlannedMove => "has started a planned move and makes no progress".to_owned(),
                 };
-                format!("run {run} {state}{}{advice}", step.map(|step| step.describe(run)).unwrap_or_default())
+                let step = step.map(|step| step.describe(run)).unwrap_or_default();
+                format!("run {run} {state}{step}{advice}{}", optional(": ", stop, ""))
             }
             Self::ReprotectStalls { step, advice } => {
                 format!(

@@ -54,6 +54,7 @@ pub(crate) fn objection_hold(
     let (active, to) = (assessment.name(ACTIVE), assessment.target_of(direction)?);
     Some(match failover_objection(&assessment.member, assessment.decision.choice(to))? {
         Objection::RouterFails => Veto::RouterFails { active }.into(),
+        Objection::TargetIsSilent => Veto::TargetIsSilent { active, target: assessment.name(to) }.into(),
         Objection::RecordLeadsElsewhere => {
             Hold::Vetoed { condition: foreign_record(inputs, now, direction)?.to_string() }
         }

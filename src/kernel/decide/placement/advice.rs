@@ -9,7 +9,7 @@ use crate::decide::guards::target::{data_loss_hold, member_loss_hold};
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::choices::{Choice, Obstacle};
 use crate::decide::placement::observe::circumstances::circumstances;
-use crate::decide::placement::observe::control::{other_daemon, unknown_epoch};
+use crate::decide::placement::observe::control::{MAX_EPOCH, other_daemon, unknown_epoch};
 use crate::decide::placement::observe::servers::{Observed, missing_databases};
 use crate::decide::placement::observe::serving::serving;
 use crate::decide::placement::observe::{Assessment, assess};
@@ -182,6 +182,7 @@ pub(crate) fn conflict_report(
                 })
                 .map(|offer| offer.to_string()),
         },
+        Conflict::UnknownEpoch if epoch > MAX_EPOCH => ConflictFact::DamagedEpoch { epoch },
         Conflict::UnknownEpoch if inputs.status.can_skip_epochs() => ConflictFact::UnknownEpoch { epoch },
         Conflict::UnknownEpoch => ConflictFact::UnknownEpochBeforeUpgrade { epoch },
         Conflict::TwoWritable if member.is_proven_test(region) => ConflictFact::TestCopy,
@@ -199,6 +200,7 @@ pub(crate) fn conflict_report(
         Conflict::TrafficAtStandby => ConflictFact::TrafficAtStandby {
             probes: Observed::new(inputs, now, assessment.direction(region)).names().astray(),
         },
+        Conflict::RivalIsLost => ConflictFact::RivalIsLost,
         Conflict::ProcessStopped => ConflictFact::ProcessStopped,
         Conflict::TrafficUnknown => ConflictFact::TrafficUnknown,
     };

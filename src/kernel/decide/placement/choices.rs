@@ -1,8 +1,8 @@
 //! The regions from which a unit could serve, each with its obstacle and its cost. Staying is one of them.
 
 use crate::decide::placement::service_state::{
-    ACTIVE, Application, Clients, Data, Database, Fitness, MoveProgress, Region, RegionId, Router, ServiceState,
-    Succession, Traffic, UnitRegionId, Writes,
+    ACTIVE, Application, Clients, Data, Database, Fitness, Machines, MoveProgress, MoveStage, Region, RegionId, Router,
+    ServiceState, Succession, Traffic, UnitRegionId, Writes,
 };
 use crate::decide::placement::situation::{Losses, Phase, ServiceId, Situation};
 
@@ -134,7 +134,18 @@ impl Choices {
             .apart
             .and_then(|place| member.region_at(place))
             .is_some_and(|other| member.clients(other) == Clients::AtOther);
+        // Its run finishes whatever is chosen, and would end the run that takes this service back.
+        let has_other_routed = member.current_move().is_some_and(|own| own.progress != MoveProgress::Advancing)
+            && situation.members.iter().any(|other| {
+                other.router == Router::Works
+                    && other.current_move().is_some_and(|current| {
+                        (current.stage, current.progress) == (MoveStage::Routed, MoveProgress::Advancing)
+                            && !current.is_ending
+                    })
+                    && other.databases.iter().any(|shared| member.databases.contains(shared))
+            });
         let has_unit_left = has_name_left
+            || has_other_routed
             || situation
                 .ongoing
                 .is_some_and(|ongoing| ongoing.phase == Phase::Arrived || member.current_move().is_none());
@@ -226,23 +237,23 @@ fn obstacle(member: &ServiceState, id: RegionId) -> Option<Obstacle> {
         Fitness::Unfit | Fitness::Vetoed => Some(Obstacle::Unfit),
         _ if member.router == Router::Fails && needs_router(member, id) => Some(Obstacle::Router),
         _ if is_stuck(member, id) => Some(Obstacle::Stuck),
-
         Fitness::ApplicationFails => Some(Obstacle::Application),
-        Fitness::Ready => has_failed.then_some(Obstacle::Application),
+        Fitness::Ready => (has_failed || (id != ACTIVE && region.is_silent())).then_some(Obstacle::Application),
     }
 }
 
 /// True if the region is of use only once the traffic has moved. When the active database is gone there is nobody to
 /// cut off, so one standby is promoted while the router recovers.
 pub(super) fn needs_router(member: &ServiceState, id: RegionId) -> bool {
-    let has_database_to_lose =
-        matches!(member[ACTIVE].database, Database::Writable | Database::Unspecified) || member.is_fenced_by_daemon();
+    let could_still_serve = matches!(member[ACTIVE].database, Database::Writable | Database::Unspecified)
+        || member.is_fenced_by_daemon()
+        || member[ACTIVE].machines == Machines::Answer;
     let is_other_promoted = member
         .current_move()
         .is_some_and(|current| current.to != id && member[current.to].database == Database::Writable);
     member[id].traffic != Traffic::Unobserved
         && !member.has_clients(id)
-        && (id == ACTIVE || has_database_to_lose || is_other_promoted)
+        && (id == ACTIVE || could_still_serve || is_other_promoted)
 }
 
 fn is_stuck(member: &ServiceState, id: RegionId) -> bool {

@@ -6,8 +6,8 @@
 use crate::decide::placement::adoption::adopted_place;
 use crate::decide::placement::choices::{Choice, Choices, needs_router, own_choice};
 use crate::decide::placement::service_state::{
-    ACTIVE, Database, Fitness, Move, MoveKind, MoveProgress, MoveStage, OutageStage, RegionId, Router, ServiceState,
-    UnitRegionId, Writes,
+    ACTIVE, Database, Fitness, Machines, Move, MoveKind, MoveProgress, MoveStage, OutageStage, RegionId, Router,
+    ServiceState, UnitRegionId, Writes,
 };
 use crate::decide::placement::situation::{Phase, ServiceId, Situation, UnitMove};
 
@@ -121,6 +121,8 @@ impl Decision {
 pub(crate) enum Objection {
     /// It would fence the clients' side, and could not move them.
     RouterFails,
+    /// It would stop the application, and could not start another.
+    TargetIsSilent,
     /// It would overwrite a record that leads to none of the regions.
     RecordLeadsElsewhere,
     /// It would take the clients from this region.
@@ -138,6 +140,10 @@ pub(crate) fn failover_objection(member: &ServiceState, choice: Choice) -> Optio
     // A target that has just stopped answering has another obstacle, which the other guards do not see yet.
     if member.router == Router::Fails && needs_router(member, to) {
         return Some(Objection::RouterFails);
+    }
+    // With the active region lost too, an attempt costs nothing.
+    if member[to].is_silent() && member[ACTIVE].machines == Machines::Answer {
+        return Some(Objection::TargetIsSilent);
     }
     if member.router == Router::LeadsElsewhere {
         return Some(Objection::RecordLeadsElsewhere);
@@ -248,13 +254,16 @@ fn is_loss_avoidable(member: &ServiceState, current: Move) -> bool {
 /// True if the daemon may give up a move that does not finish, in favor of another choice.
 fn may_replace(member: &ServiceState, current: Move, other: Choice) -> bool {
     let is_lost = current.progress == MoveProgress::TargetLost;
-
     if other.region == current.to || other.obstacle.is_some() || member.serves(current.to) {
         return false;
     }
     // An operator's choice stands, unless it leaves the clients at a fence.
+    let has_interrupted = current.stage > MoveStage::Preparing
+        || current.has_stopped_workloads
+        // A restart has left a hold, which cannot be lifted beside this run.
+        || member.is_fenced_by_daemon();
     let has_cut_off_clients = other.region == ACTIVE
-        && current.stage > MoveStage::Preparing
+        && has_interrupted
         && (member.router == Router::Fails || current.progress == MoveProgress::Overdue);
     if current.kind == MoveKind::Ordered && !is_lost && !has_cut_off_clients {
         return false;

@@ -6,8 +6,8 @@
 use crate::decide::placement::choices::{Choice, Obstacle};
 use crate::decide::placement::decision::ServiceDecision;
 use crate::decide::placement::service_state::{
-    ACTIVE, Application, Clients, Data, Database, Fitness, MoveProgress, MoveStage, RegionId, ServiceState, Traffic,
-    Writes,
+    ACTIVE, Application, Clients, Data, Database, Fitness, MoveProgress, MoveStage, RegionId, ServiceState, Succession,
+    Traffic, Writes,
 };
 
 /// The region whose databases the clients write to.
@@ -32,6 +32,8 @@ pub(crate) struct Circumstances {
     pub(crate) is_active_full: bool,
     /// True if the active region would not work even without this daemon's fence.
     pub(crate) is_active_likely_to_fail: bool,
+    /// True if another region has taken writes of its own for many times as long as the active one.
+    pub(crate) has_other_written_far_longer: bool,
 }
 
 /// What comes before the order of the decision.
@@ -99,6 +101,7 @@ fn precedence(member: &ServiceState, decision: &ServiceDecision, circumstances: 
     match circumstances.serving {
         Serving::From(ACTIVE) | Serving::Nowhere if circumstances.is_active_likely_to_fail => Precedence::Leaving,
         Serving::From(region) | Serving::Probably(region) => Precedence::Region(region),
+        Serving::Nowhere if circumstances.has_other_written_far_longer => Precedence::None,
         Serving::Nowhere if !has_copy_ahead(member) && is_stay_likeliest(member, decision) => {
             Precedence::Region(ACTIVE)
         }
@@ -117,7 +120,12 @@ fn is_advisable(member: &ServiceState, circumstances: Circumstances, choice: Cho
         is_remedy || (choice.region != ACTIVE && (has_own_commands || is_finishing))
     });
     let is_harmless = !has_copy_ahead(member) || is_harmless_beside_copy(member, circumstances, choice);
-    choice.is_offered() && !is_left_to_run && is_harmless
+    // It would give up what a working database has, for a former primary whose application is not known to work either.
+    let is_gamble = member[ACTIVE].database == Database::Writable
+        && member[choice.region].succession != Succession::Current
+        && !member.has_clients(choice.region)
+        && (choice.obstacle, choice.loss) == (Some(Obstacle::Application), Writes::Unknown);
+    choice.is_offered() && !is_left_to_run && is_harmless && !is_gamble
 }
 
 /// Judges a choice while the active database has lost data that another region still has.

@@ -20,7 +20,7 @@ use crate::decide::sizes::differences::compare_after_move;
 use crate::decide::state::ReportedConflict;
 use crate::event::EngineEffect;
 use crate::model::response::service_roles::Consent;
-use crate::model::{Alert, AlertCause, AlertKey, Importance, Notice, NoticeKind, Now, ServiceRoles};
+use crate::model::{Alert, AlertCause, AlertKey, Importance, Notice, NoticeKind, Now, ServiceRoles, Symptom};
 use crate::notify::context::Emitter;
 use crate::wording::{OldSide, ServiceFact};
 
@@ -61,16 +61,24 @@ fn find(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, work: &Requir
     let offers_discard = offers_discard(inputs, now, assessment);
     let member = &assessment.member;
     let has_traffic = match conflict.0 {
-        Conflict::TwoWritable => member[conflict.1].traffic == Traffic::Here,
+        Conflict::TwoWritable | Conflict::ActiveIsStandby | Conflict::ActiveIsFenced => {
+            member[conflict.1].traffic == Traffic::Here
+        }
         Conflict::OtherDaemon => member.others().any(|id| member[id].database.takes_writes()),
         Conflict::UnknownEpoch => {
             member.others().any(|id| member[id].database.takes_writes() && member[id].traffic != Traffic::Elsewhere)
         }
         _ => false,
     };
+    let cannot_serve = |id: RegionId| {
+        let mut databases = Observed::new(inputs, now, assessment.direction(id)).targets();
+        member[id].application == Application::Down
+            || (id != ACTIVE && databases.any(|own| own.has(Symptom::StorageFull)))
+    };
     let fails_clients = match conflict.0 {
         Conflict::TrafficAtStandby => member[conflict.1].database == Database::Down,
-        _ => has_traffic && member[conflict.1].application == Application::Down,
+        Conflict::UnknownEpoch => has_traffic && member.others().any(cannot_serve),
+        _ => has_traffic && cannot_serve(conflict.1),
     };
     let conflict = ReportedConflict { conflict, first_offer, is_silenced, offers_discard, has_traffic, fails_clients };
     let reported = inputs.decider.state(assessment.direction(ACTIVE).index).reported_conflict;
@@ -246,7 +254,11 @@ fn has_two_primaries(reported: ReportedConflict) -> bool {
 /// Returns the conflict if its page's command is not the plain one for its first offer.
 fn own_command(reported: ReportedConflict) -> Option<Conflict> {
     let (conflict, _) = reported.conflict;
-    matches!(conflict, Conflict::OtherDaemon | Conflict::ActiveLostData | Conflict::ProcessStopped).then_some(conflict)
+    matches!(
+        conflict,
+        Conflict::OtherDaemon | Conflict::ActiveLostData | Conflict::ProcessStopped | Conflict::RivalIsLost
+    )
+    .then_some(conflict)
 }
 
 /// Returns the roles after a move by hand, and the end of its page. The old side keeps what may be more than the RPO.

@@ -57,6 +57,7 @@ pub(crate) struct Region {
     pub(crate) data: Data,
     pub(crate) replication: Replication,
     pub(crate) application: Application,
+    pub(crate) machines: Machines,
     pub(crate) fitness: Fitness,
     pub(crate) traffic: Traffic,
     /// True if its log shows that clients are writing there.
@@ -69,7 +70,7 @@ pub(crate) struct Region {
     /// True if the journal says that it has yet to become a standby.
     pub(crate) awaits_rejoin: bool,
     /// True if a move there was given up during this outage. The same holds for an application that is not seen to
-    /// work, if the last move left it or its machines do not answer.
+    /// work, if the last move left it.
     pub(crate) was_tried: bool,
     /// Its place when the regions are sorted by their exact loss, and then by the duration of their plans.
     pub(crate) rank: usize,
@@ -133,6 +134,18 @@ pub(crate) enum Application {
     Down,
     /// It has no answer, or there is none.
     Unknown,
+}
+
+/// Whether the probes of a region's processes get an answer.
+///
+/// The health check of a cold standby fails in any case. Without a database, only this tells a region that is lost from
+/// one that waits to be started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Machines {
+    Answer,
+    Silent,
+    /// The service has no process, or has a database that says more.
+    Unobserved,
 }
 
 /// Whether a region meets the requirements for a move there.
@@ -277,7 +290,7 @@ pub(crate) struct Move {
     pub(crate) awaits_router_check: bool,
     /// True if it has begun a fence and stopped waiting for it, and nothing has taken that fence up since.
     pub(crate) has_unfinished_fence: bool,
-    /// True if it has stopped workloads that were running in the active region.
+    /// True if it has stopped workloads that were running in the active region, or a reboot has.
     pub(crate) has_stopped_workloads: bool,
 }
 
@@ -350,6 +363,11 @@ impl Region {
         }
     }
 
+    /// True if nothing shows that the region is there.
+    pub(crate) fn is_silent(self) -> bool {
+        self.machines == Machines::Silent && self.application != Application::Up
+    }
+
     /// Returns a fit region that has all the data and no other role.
     pub(crate) fn new(database: Database, traffic: Traffic) -> Self {
         Self {
@@ -358,12 +376,12 @@ impl Region {
             data: Data::Service,
             replication: Replication::None,
             application: Application::Unknown,
+            machines: Machines::Unobserved,
             fitness: Fitness::Ready,
             traffic,
             is_in_use: false,
             lacks: Writes::None,
             extra: Writes::None,
-
             succession: Succession::Current,
             awaits_rejoin: false,
             was_tried: false,

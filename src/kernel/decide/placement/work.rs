@@ -6,7 +6,7 @@ use crate::decide::placement::choices::{Choice, Obstacle, own_choice};
 use crate::decide::placement::decision::{Ending, Relocation, ServiceDecision};
 use crate::decide::placement::service_state::{
     ACTIVE, Answer, Clients, Control, Data, Database, FenceOwner, Fitness, Move, MoveKind, MoveProgress, MoveStage,
-    OutageStage, RegionId, Replication, Router, Run, ServiceState, StrayPart, Succession, Traffic, Writes,
+    OutageStage, Region, RegionId, Replication, Router, Run, ServiceState, StrayPart, Succession, Traffic, Writes,
 };
 
 /// What one service needs now, from the daemon and from people.
@@ -74,6 +74,8 @@ pub(crate) enum Conflict {
     TrafficAtStandby,
     TrafficUnknown,
     ProcessStopped,
+    /// A second primary is down, and no name shows whether it had the clients.
+    RivalIsLost,
 }
 
 pub(crate) fn required_work(member: &ServiceState, decision: &ServiceDecision) -> RequiredWork {
@@ -145,13 +147,16 @@ fn with_own_journal(member: &ServiceState, decision: &ServiceDecision) -> Requir
 }
 
 /// True if the rest of the unit has moved, and this service's application does not come up there. While its run lasts,
-/// the unit cannot go on to another region that answers.
+/// the unit cannot go on to another region that answers, and no hold is lifted that a restart has left on the target.
 fn keeps_unit_from_leaving(member: &ServiceState, current: Move) -> bool {
+    let target = member[current.to];
+    let has_other_region = member.all().any(|id| id != current.to && member[id].database.answers());
+    let refuses_writes = target.database == Database::Fenced || target.is_partly_promoted;
     // The run first fences an old side that has returned, or the unit would write to two primaries.
     member[ACTIVE].database != Database::Writable
-        && member.all().any(|id| id != current.to && member[id].database.answers())
+        && (has_other_region || refuses_writes)
         && matches!(current.progress, MoveProgress::Stuck | MoveProgress::Overdue | MoveProgress::TargetLost)
-        && member[current.to].fitness == Fitness::ApplicationFails
+        && target.fitness == Fitness::ApplicationFails
 }
 
 /// Returns what a service needs that no run is moving. The cheapest remedy comes first: a fence of our own is lifted, and
@@ -284,6 +289,11 @@ fn may_fence_old_side(member: &ServiceState, current: Move) -> bool {
     if !has_two_primaries && !is_half_fenced {
         return false;
     }
+    // A fence writes its epoch to the old primaries. A standby that still follows one would copy that, and then refuse
+    // the promotion of this older run.
+    if target.is_partly_promoted {
+        return false;
+    }
     let will_finish = current.progress == MoveProgress::Advancing && target.lacks <= Writes::WithinRpo;
     let has_failed = member.outage.is_some_and(|outage| outage.stage != OutageStage::Passing);
     let is_asked_for = matches!(current.kind, MoveKind::Planned | MoveKind::Ordered) && member.outage.is_none();
@@ -361,25 +371,8 @@ fn conflict(member: &ServiceState, id: RegionId, action: Action) -> Option<Confl
         _ => {}
     }
     if let Some(current) = member.current_move() {
-        let stay = own_choice(member, ACTIVE);
-        let is_stuck = current.to == id
-            && match own_choice(member, id).obstacle {
-                Some(Obstacle::Stuck) => {
-                    region.fitness == Fitness::ApplicationFails
-                        && stay.obstacle.is_none()
-                        && current.stage < MoveStage::Routed
-                }
-                obstacle => obstacle == Some(Obstacle::Router),
-            };
-        let needs_operator = action == Action::Wait && current.progress != MoveProgress::Advancing;
-        let is_cut_off =
-            active.database == Database::Fenced || (current.has_stopped_workloads && active.database.can_serve());
-        let has_only_costly_way_back = (current.to, current.progress, region.database)
-            == (id, MoveProgress::TargetLost, Database::Down)
-            && stay.is_offered()
-            && stay.loss > Writes::WithinRpo;
-        return (needs_operator && ((is_stuck && is_cut_off) || has_only_costly_way_back))
-            .then_some(Conflict::MoveIsStuck);
+        let needs_operator = current.to == id && action == Action::Wait && current.progress != MoveProgress::Advancing;
+        return (needs_operator && is_move_stuck(member, current)).then_some(Conflict::MoveIsStuck);
     }
     let is_refused = member.outage.is_some_and(|outage| outage.answer == Answer::Refused);
     match (active.database, region.database) {
@@ -410,12 +403,43 @@ fn conflict(member: &ServiceState, id: RegionId, action: Action) -> Option<Confl
         (_, Database::Writable) => Some(Conflict::TwoWritable),
         (_, Database::WritableStandby) => Some(Conflict::WritableStandby),
         _ if region.traffic == Traffic::Here => Some(Conflict::TrafficAtStandby),
+        (_, Database::Down) if region.traffic == Traffic::Unobserved && has_own_writes(region) => {
+            Some(Conflict::RivalIsLost)
+        }
         // A run waits for the same probes, and the page's command would be refused meanwhile.
         _ if member.run.is_some() || region.replication == Replication::FromActive => None,
         _ => {
             let could_rejoin = region.awaits_rejoin && active.database.can_serve() && region.database.answers();
             could_rejoin.then_some(Conflict::TrafficUnknown)
         }
+    }
+}
+
+/// True if the region has been a primary beside the active one, and its writes are not known to be a test's.
+fn has_own_writes(region: Region) -> bool {
+    (region.succession, region.data, region.extra) == (Succession::Current, Data::Service, Writes::BeyondRpo)
+}
+
+/// True if a move that does not advance has left the clients without a service, so that a person must choose a way out.
+fn is_move_stuck(member: &ServiceState, current: Move) -> bool {
+    let (active, target, stay) = (member[ACTIVE], member[current.to], own_choice(member, ACTIVE));
+    let is_cut_off =
+        active.database == Database::Fenced || (current.has_stopped_workloads && active.database.can_serve());
+    match own_choice(member, current.to).obstacle {
+        // The way back works, but gives up what may have been written to the target.
+        _ if (current.progress, target.database) == (MoveProgress::TargetLost, Database::Down) => {
+            stay.is_offered() && stay.loss > Writes::WithinRpo
+        }
+        Some(Obstacle::Router) => is_cut_off,
+        // The way back, which the last page has offered, is lost. No incident says so, since the move has left that region.
+        _ if active.database == Database::Down => member.router == Router::Fails && member.outage.is_none(),
+        Some(Obstacle::Stuck | Obstacle::PartMissing) => {
+            matches!(target.fitness, Fitness::ApplicationFails | Fitness::PartMissing)
+                && is_cut_off
+                && stay.obstacle.is_none()
+                && current.stage < MoveStage::Routed
+        }
+        _ => false,
     }
 }
 
@@ -446,7 +470,18 @@ pub(crate) fn breaks_silence(member: &ServiceState, (conflict, region): (Conflic
 
 /// Returns the region on which the servers agree, for a journal that is older than they are: every database answers,
 /// exactly one region takes writes, and the traffic does not disagree.
+///
+/// A region from which the active one replicates is taken in any case. A record that leads to a standby is then set
+/// right like any other, and the service stays with the rest of its unit.
 fn agreed_region(member: &ServiceState) -> Option<RegionId> {
+    let mut primaries = member.others().filter(|id| member[*id].database.takes_writes());
+    if let (Some(id), None, None) = (primaries.next(), primaries.next(), member.current_move())
+        && member[id].replication == Replication::ToActive
+        && !member[id].is_partly_promoted
+        && member.all().all(|other| member[other].database.answers())
+    {
+        return Some(id);
+    }
     let is_idle = |id: &RegionId| {
         let region = member[*id];
         region.database.answers() && !region.database.takes_writes() && region.traffic != Traffic::Here

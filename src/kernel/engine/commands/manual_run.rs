@@ -30,7 +30,7 @@ use crate::run::parameters::bind_parameters;
 use crate::run::parameters::touched_by;
 use crate::run::runs::Runs;
 use crate::run::start::{NewRun, start_plan};
-use crate::wording::commands::{MoveAnswer, RunAnswer, StartRefusal, WrongHandler};
+use crate::wording::commands::{MoveAnswer, MoveRefusal, RunAnswer, StartRefusal, WrongHandler};
 
 /// Starts a manual failover. It bypasses the condition, its confirmation, the startup grace, the cool-down and the
 /// limit, but not the guards that protect data.
@@ -162,6 +162,10 @@ fn start_manual_run(
     let admitted = admit(cx.inputs(), now, request).map_err(|reason| match reason {
         NotAdmitted::Hold(hold @ (Hold::LagAboveRpo { .. } | Hold::LagUnknown { .. })) => {
             Refusal::new(StartRefusal::LossNotAccepted { hold: &hold })
+        }
+        // Another member's run of an aborted move ends by itself, so the command line repeats the order.
+        NotAdmitted::Hold(Hold::RunActive { run }) if direction.is_some() && cx.journal.run(&run).abort.is_some() => {
+            Refusal::new(MoveRefusal::ReplacedRunInCall { run: &run })
         }
         _ => reason.into(),
     })?;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::decide::downtime::Downtime;
-use crate::decide::state::{ReportedConflict, ScenarioState};
+use crate::decide::state::{ReportedConflict, ScenarioState, ToldWayOut};
 use crate::detect::detector::Detector;
 use crate::detect::monitor::MonitorState;
 use crate::detect::voting::quorum::PeerVote;
@@ -154,6 +154,8 @@ struct ScenarioSnapshot {
     reports_requested: Option<MonoTime>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     working_parts: Option<Vec<ProbeName>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    told_way_out: Option<ToldWayOut>,
     wake: Option<MonoTime>,
 }
 
@@ -194,6 +196,7 @@ impl ScenarioSnapshot {
             astray_since: state.astray_since,
             reports_requested: state.reports_requested,
             working_parts: state.working_parts.clone(),
+            told_way_out: state.told_way_out.clone(),
             wake,
         }
     }
@@ -225,6 +228,7 @@ impl ScenarioSnapshot {
             astray_since: self.astray_since,
             reports_requested: self.reports_requested,
             working_parts: self.working_parts,
+            told_way_out: self.told_way_out,
             wake,
             is_settled: false,
         };

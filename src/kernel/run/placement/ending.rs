@@ -8,7 +8,9 @@ use crate::decide::placement::decision::Ending;
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::progress::arrived_member;
 use crate::decide::placement::observe::servers::Observed;
-use crate::decide::placement::service_state::{ACTIVE, Control, Database, MoveKind, MoveProgress, MoveStage, RegionId};
+use crate::decide::placement::service_state::{
+    ACTIVE, Control, Database, Machines, MoveKind, MoveProgress, MoveStage, RegionId,
+};
 use crate::decide::policy::effective_mode;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
@@ -131,6 +133,8 @@ fn should_undo(assessment: &Assessment<'_>, run: &RunLedger, ending: Ending) -> 
             // The fence is lifted, in case the failover is blocked. Growth alone stays, because the failover needs it.
             Ending::SourceIsLost | Ending::OutOfTime => run.has_begun_move(),
             Ending::ActiveIsDown => is_planned,
+            // A process that it has started would keep the one in the active region from being started.
+            _ if member[ACTIVE].machines == Machines::Answer && !member[current.to].is_silent() => true,
             _ => member.serves(ACTIVE) || (is_planned && member[ACTIVE].database.answers()),
         }
 }

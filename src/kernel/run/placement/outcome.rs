@@ -14,7 +14,7 @@ use crate::decide::regions::stored::{
     Direction, active_directions, is_standby_run, open_incident, roles_after_move, store_abandoned, store_pending,
     store_roles,
 };
-use crate::decide::sizes::differences::compare_after_move;
+use crate::decide::sizes::differences::{compare_after_move, compare_probed};
 use crate::event::EngineEffect;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
@@ -69,6 +69,13 @@ pub(crate) fn activate_target(cx: &mut RunContext<'_>, now: Now, id: &RunId) {
         let plan = if is_own_plan { Some(run.plan.name.clone()) } else { direction.pair.switchover.clone() };
         compare_after_move(&mut cx.decide_context(), now, direction, plan.as_ref());
         nothing_depends_on(store_roles(&mut cx.decide_context(), now, direction.service(), roles));
+        // A move that was given up may have left pools there.
+        for left in active_directions(cx.settings, cx.inputs(), direction.service()) {
+            if left.pair.to != direction.pair.from && former_primaries.contains(&&left.pair.to) {
+                let disconnect = AdjustmentKind::Disconnect.in_region(&left.pair.to);
+                compare_probed(&mut cx.decide_context(), now, left, &disconnect);
+            }
+        }
     }
 }
 

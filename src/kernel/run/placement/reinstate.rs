@@ -62,7 +62,12 @@ impl Reinstatement {
             (_, Some(EffectKind::Route)) => keeps_traffic,
             // The health check guards only a change of the traffic, away from a region that could go on serving.
             (Work::VerifyProbe { .. }, _) => {
-                keeps_traffic || cuts_off_clients || observed.traffic(&direction.pair.from) == Traffic::Here
+                let are_at_standby =
+                    observed.target() == Database::Standby && observed.traffic(&direction.pair.to) == Traffic::Here;
+                keeps_traffic
+                    || cuts_off_clients
+                    || are_at_standby
+                    || observed.traffic(&direction.pair.from) == Traffic::Here
             }
             // The active region has never shrunk.
             _ => growth.contains(&step.name) || step.terms.adjustment().is_some(),

@@ -189,7 +189,8 @@ fn would_end_outage(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> b
         return false;
     };
     let is_ordered = direction.pending(inputs.ledger).is_some_and(PendingRegion::is_rejoin_ordered);
-    direction.scenario.requires.iter().all(|need| inputs.monitor.truth(need, now.mono) == Truth::True)
+    // The health check of the region that a switchover has left may fail only because its database is fenced.
+    (is_ordered || direction.scenario.requires.iter().all(|need| inputs.monitor.truth(need, now.mono) == Truth::True))
         && check_source_database(inputs, now, direction).is_ok()
         && time_for_rejoin(inputs, now, direction)
             .is_some_and(|time| is_ordered || plan_duration(inputs.ledger, plan) < time)

@@ -22,7 +22,9 @@ use crate::decide::regions::stored::{Direction, active_directions, wake_at};
 use crate::decide::regions::target::aim_failover;
 use crate::decide::replication::evidence::record_first_failure;
 use crate::decide::sizes::differences::track_stray_clients;
-use crate::decide::worse_outage::{ask_again, page_new_faults, page_unobserved_parts, remind_of_refusal};
+use crate::decide::worse_outage::{
+    ask_again, page_new_faults, page_new_way_out, page_unobserved_parts, remind_of_refusal,
+};
 use crate::model::{Importance, Now, Settings};
 use crate::run::context::RunContext;
 use crate::run::placement::ending::{end_run, skip_router_checks};
@@ -149,6 +151,7 @@ fn reconcile(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, wor
     if assessment.member.outage.is_some_and(is_refused) && work.action != Action::AskAgain {
         remind_of_refusal(&mut cx.decide_context(), now, &assessment.directions);
     }
+    page_new_way_out(&mut cx.decide_context(), now, assessment);
     page_silent_router(&mut cx.decide_context(), now, assessment);
     announce_serving_standby(&mut cx.decide_context(), now, assessment.direction(ACTIVE));
     for standby in assessment.member.others() {

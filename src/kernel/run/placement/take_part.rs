@@ -10,7 +10,7 @@ use crate::decide::regions::stored::{Direction, active_directions, roles_after_m
 use crate::decide::regions::target::take_over_incident;
 use crate::decide::sizes::differences::compare_after_move;
 use crate::journal::state::run::RunLedger;
-use crate::model::response::service_roles::SharedMove;
+use crate::model::response::service_roles::{Consent, SharedMove};
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{
     Arguments, EffectKind, Health, Importance, Mode, Now, Plan, Purpose, Requester, RunId, RunKind, ServiceRoles,
@@ -101,6 +101,11 @@ pub(crate) fn join_unit(cx: &mut RunContext<'_>, now: Now, direction: Direction<
         for (region, pending) in &mut roles.pending {
             *pending = unit.pending.get(region).cloned().unwrap_or_default();
         }
+    } else if let Some(pending) = roles.pending.get_mut(&direction.pair.from)
+        && lead.is_some_and(RunLedger::is_switchover)
+    {
+        // Whoever has asked for the switchover has asked for the rejoin, and the way back needs it.
+        pending.consent = Consent::Given;
     }
     compare_after_move(&mut cx.decide_context(), now, direction, direction.pair.switchover.as_ref());
     if store_roles(&mut cx.decide_context(), now, service, roles) {

@@ -5,10 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::decide::context::Inputs;
 use crate::decide::placement::observe::run::overrun_time;
+use crate::decide::regions::stored::Direction;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
-use crate::model::{AbortCause, ActionSpec, AdjustmentKind, EffectKind, JournalEntry, Now, RunId, StepEnd, Work};
+use crate::model::{
+    AbortCause, ActionSpec, AdjustmentKind, EffectKind, JournalEntry, Now, RunId, ServiceName, StepEnd, Work,
+};
 use crate::notify::context::Emitter;
 use crate::plan::moves::steps_before;
 use crate::run::abandon::abandon;
@@ -186,10 +189,36 @@ pub(crate) fn take_result(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver
     true
 }
 
+/// True if a service with the same database has arrived at the target of this move, and is leaving that again. If the
+/// move went on, it would send its clients to a former primary.
+fn is_left_behind(inputs: Inputs<'_>, run: &RunLedger) -> bool {
+    let (ledger, units) = (inputs.ledger, inputs.decider.units());
+    // A large unit has many runs, so only a stopped one looks at more than its lead.
+    let others = match ledger.lead_of(run) {
+        _ if run.is_parked() => units.group_of(&run.service),
+        Some(lead) if lead.ended.is_some() => std::slice::from_ref(&lead.service),
+        _ => return false,
+    };
+    let Some(direction) = Direction::named(inputs.settings, inputs, &run.scenario) else { return false };
+    let is_leaving = |other: &ServiceName| {
+        let Some(roles) = ledger.roles.get(other).filter(|roles| roles.moved_by.is_some()) else { return false };
+        let is_moving_on = |next: &RunLedger| next.counts() && next.may_have_promoted() && !next.has_moved_roles;
+        roles.moved_at > Some(run.started)
+            && (roles.active != direction.pair.to || ledger.active_run_of(other).is_some_and(is_moving_on))
+            && !units.shares_only_traffic(other, &run.service)
+    };
+    run.abort.is_none()
+        && direction.active_move(ledger).is_some_and(|own| own.id == run.id)
+        && others.iter().any(is_leaving)
+}
+
 /// Aborts an accompanying run whose lead is aborted, and a switchover that one of the services cannot accompany.
 /// Returns true if it aborted a run.
 pub(crate) fn abort_together(cx: &mut RunContext<'_>, now: Now, id: &RunId) -> bool {
     let run = cx.journal.run(id);
+    if is_left_behind(cx.inputs(), run) {
+        return abandon(cx, now, id, AbortCause::Superseded { reason: AbortReason::UnitMoves.to_string() });
+    }
     let Some(lead) = cx.journal.ledger().lead_of(run) else { return false };
     let has_promoted = lead.may_have_promoted() || lead.past_no_return();
     // The traffic would take the clients of this service to a standby.

@@ -1,6 +1,7 @@
 //! Reads what only the choices for people depend on. That takes time, so it is done for a page and not for each decision.
 
 use crate::decide::context::Inputs;
+use crate::decide::placement::amount::Amount;
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::fences::{fencing_move, only_makes_read_only};
 use crate::decide::placement::observe::servers::Observed;
@@ -10,6 +11,8 @@ use crate::decide::placement::service_state::{ACTIVE, Data, Database, RegionId, 
 use crate::decide::regions::source::check_source;
 use crate::model::Now;
 
+const FAR_LONGER: u32 = 4;
+
 pub(crate) fn circumstances(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Circumstances {
     Circumstances {
         serving: serving(inputs, now, assessment),
@@ -17,6 +20,15 @@ pub(crate) fn circumstances(inputs: Inputs<'_>, now: Now, assessment: &Assessmen
         is_copy_being_overwritten: is_fuller_copy_being_overwritten(inputs, assessment),
         is_active_full: Observed::new(inputs, now, assessment.direction(ACTIVE)).is_source_full(),
         is_active_likely_to_fail: is_active_likely_to_fail(inputs, now, assessment),
+        has_other_written_far_longer: assessment.member.others().any(|id| has_written_far_longer(assessment, id)),
+    }
+}
+
+/// A copy under test is written to beside the active region, so both have writes of about the same time.
+fn has_written_far_longer(assessment: &Assessment<'_>, id: RegionId) -> bool {
+    match (assessment.amount_only_in(id, ACTIVE), assessment.amount_only_in(ACTIVE, id)) {
+        (Amount::UpTo(other), Amount::UpTo(active)) => other > active.saturating_mul(FAR_LONGER),
+        _ => false,
     }
 }
 
@@ -24,7 +36,10 @@ fn can_rejoin(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, id: Reg
     let (region, direction) = (assessment.member[id], assessment.direction(id));
     let is_apart =
         region.database.takes_writes() || region.data == Data::AheadOfActive || region.replication == Replication::None;
+    // Only `--discard` overwrites data with an empty database, and that is offered for a copy that is known to be ahead.
+    let is_refused = region.data != Data::AheadOfActive && Observed::new(inputs, now, direction).is_source_emptied();
     is_apart
+        && !is_refused
         && region.database.answers()
         && direction.pair.reprotect.is_some()
         && check_source(inputs, now, direction).is_ok()

@@ -22,7 +22,7 @@ use crate::wording::ServiceFact;
 const EPOCH_MARGIN: u64 = 10_000;
 
 /// No journal counts this far, so a higher epoch is damage and is never adopted.
-const MAX_EPOCH: Epoch = Epoch(1 << 50);
+pub(crate) const MAX_EPOCH: Epoch = Epoch(1 << 50);
 
 pub(crate) fn control(ledger: &Ledger, service: &ServiceName) -> Control {
     if other_daemon(ledger, service).is_some() {

@@ -41,7 +41,8 @@ pub(super) fn observe_member(
         Database::Down if is_source_cut_off(inputs, now, directions) => Database::Fenced,
         observed => observed,
     };
-    let mut regions = vec![Region::new(database, observed.traffic(&first.pair.from))];
+    let machines = parts::machines(inputs, now, first, &first.pair.from);
+    let mut regions = vec![Region { machines, ..Region::new(database, observed.traffic(&first.pair.from)) }];
     let mut reading = Reading { lacks: vec![Amount::None], extra: vec![Amount::None], ongoing: None };
     for direction in directions {
         let (region, measurement) = observe_region(inputs, now, directions, *direction);

@@ -3,7 +3,7 @@
 use crate::decide::context::Inputs;
 use crate::decide::placement::observe::lost_primary::fails_for_lost_primary;
 use crate::decide::placement::observe::servers::Observed;
-use crate::decide::placement::service_state::{Database, Repair, StrayPart, Traffic};
+use crate::decide::placement::service_state::{Database, Machines, Repair, StrayPart, Traffic};
 use crate::decide::policy::{effective_mode, plan_duration};
 use crate::decide::regions::stored::{Direction, last_run_end};
 use crate::journal::state::run::RunLedger;
@@ -152,15 +152,17 @@ pub(super) fn has_standby_application_failed(inputs: Inputs<'_>, now: Now, direc
     })
 }
 
-/// True if the service has processes in the direction's `to`, and none of their probes gets an answer.
-///
-/// The health check of a cold standby fails in any case. Without a database, only this tells a region that is lost from
-/// one that waits to be started.
-pub(super) fn are_machines_silent(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+/// Returns whether the service's machines answer in one of the direction's regions.
+pub(crate) fn machines(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, region: &RegionName) -> Machines {
     let processes = inputs.decider.parts().of(direction.service()).processes.iter();
-    let probes = processes.filter_map(|process| inputs.monitor.detector(process.probes.get(&direction.pair.to)?));
-    let mut probes = probes.peekable();
-    probes.peek().is_some() && probes.all(|probe| !probe.has_current_facts(now.mono))
+    let mut probes = processes.filter_map(|process| inputs.monitor.detector(process.probes.get(region)?)).peekable();
+    if !direction.scenario.replication.is_empty() || probes.peek().is_none() {
+        Machines::Unobserved
+    } else if probes.any(|probe| probe.has_current_facts(now.mono)) {
+        Machines::Answer
+    } else {
+        Machines::Silent
+    }
 }
 
 /// True if the application in the direction's `to` is down as it should be, in a region that is seen to be there.

@@ -8,7 +8,7 @@ use crate::decide::placement::observe::servers::Observed;
 use crate::decide::regions::stored::Direction;
 use crate::journal::state::run::RunLedger;
 use crate::model::response::service_roles::PendingReason;
-use crate::model::{Now, ServiceName, ServiceRoles};
+use crate::model::{Now, Role, ServiceName, ServiceRoles};
 
 /// Returns `None` if the service of this active direction shares nothing.
 pub(crate) fn unit_key(inputs: Inputs<'_>, direction: Direction<'_>) -> Option<UnitKey> {
@@ -39,7 +39,13 @@ pub(crate) fn arrived_member<'a>(inputs: Inputs<'a>, now: Now, direction: Direct
     let progress = progress(inputs, now, direction);
     let arrived =
         progress.arrived.get_or_init(|| units.group_of(service).iter().filter(has_arrived).cloned().collect());
-    let has_promoted_own = || Observed::new(inputs, now, direction).were_all_targets_primaries();
+    let has_promoted_own = || {
+        let observed = Observed::new(inputs, now, direction);
+        // A database that was lost before the daemon restarted has reported no role, so the journal must say.
+        observed.were_all_targets_primaries()
+            || (observed.targets().all(|target| target.role() != Some(Role::Replica))
+                && has_last_run_promoted(inputs, direction))
+    };
     arrived
         .iter()
         .filter(|other| {
@@ -47,6 +53,15 @@ pub(crate) fn arrived_member<'a>(inputs: Inputs<'a>, now: Now, direction: Direct
         })
         .filter_map(|other| roles.get(other))
         .find(|roles| roles.moved_at > moved_at)
+}
+
+fn has_last_run_promoted(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {
+    let last = inputs.ledger.runs.newest(None).find(|run| run.service == *direction.service());
+    last.is_some_and(|run| {
+        run.scenario == direction.scenario.name
+            && run.may_have_promoted()
+            && run.promotions().all(|step| run.is_done(step))
+    })
 }
 
 /// True if the direction's `to` may look like a primary only because it once was one. That ends when the service's own

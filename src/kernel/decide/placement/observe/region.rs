@@ -5,7 +5,7 @@ use crate::decide::guards::guard::GuardContext;
 use crate::decide::guards::target::{StandbyApplication, fitness_guards};
 use crate::decide::placement::observe::fences::is_target_cut_off;
 use crate::decide::placement::observe::identity::data;
-use crate::decide::placement::observe::parts::{are_machines_silent, has_standby_application_failed};
+use crate::decide::placement::observe::parts::{has_standby_application_failed, machines};
 use crate::decide::placement::observe::servers::{Observed, missing_databases};
 use crate::decide::placement::observe::standing::standing;
 use crate::decide::placement::observe::writes::{Measurement, measure};
@@ -38,15 +38,14 @@ pub(super) fn observe_region(
         Health::Down => Application::Down,
         Health::Unknown => Application::Unknown,
     };
-    let is_doubtful = directions.len() > 1
-        && application != Application::Up
-        && (was_left_for_application(inputs, direction)
-            || (database == Database::Absent && are_machines_silent(inputs, now, direction)));
+    let is_doubtful =
+        directions.len() > 1 && application != Application::Up && was_left_for_application(inputs, direction);
     let mut region = Region {
         is_partly_promoted: database == Database::Writable && !observed.is_target_all_writable(),
         data: data(inputs, observed, direction),
         replication,
         application,
+        machines: machines(inputs, now, direction, &direction.pair.to),
         fitness: fitness(inputs, now, direction, application),
         awaits_rejoin: direction.pending(inputs.ledger).is_some(),
         was_tried: direction.was_tried(inputs, directions) || is_doubtful,
@@ -93,14 +92,17 @@ fn fitness(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, application: 
         (None, None) => Fitness::ApplicationFails,
         // Its promotion lifts the fence that hides it from its probes.
         _ if is_target_cut_off(inputs, now, direction) => Fitness::ApplicationFails,
-        _ if could_help_without_part(inputs, direction) => Fitness::PartMissing,
+        _ if could_help_without_part(inputs, now, direction) => Fitness::PartMissing,
         _ => Fitness::Unfit,
     }
 }
 
 /// True if some databases are down in the direction's `to`, unless those are just the ones that `from` has lost: the
 /// move would then give up writes of the others, and restore nothing.
-fn could_help_without_part(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {
+///
+/// Nor is it offered if another member of the unit lacks a database there. Nobody has been asked to do without that one,
+/// so its run would wait for the promotion, and hold every later move of the unit.
+fn could_help_without_part(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
     let missing = missing_databases(inputs, direction);
     let is_up = |probe| {
         let primary = inputs.monitor.detector(probe);
@@ -109,7 +111,10 @@ fn could_help_without_part(inputs: Inputs<'_>, direction: Direction<'_>) -> bool
     let pairs = direction.scenario.replication.iter();
     let lost: Vec<_> = pairs.filter(|pair| !pair.primary.as_ref().is_some_and(is_up)).collect();
     let restores_nothing = !lost.is_empty() && lost.iter().all(|pair| missing.contains(&pair.standby));
-    !missing.is_empty() && !restores_nothing
+    let lacks_database = |other: Direction<'_>| {
+        Observed::new(inputs, now, other).targets().any(|target| target.health() == Some(Health::Down))
+    };
+    !missing.is_empty() && !restores_nothing && !direction.sharing(inputs.settings, inputs).any(lacks_database)
 }
 
 /// True if a fence of the direction's `to` would take the database from a service that has stayed there.

@@ -6,10 +6,11 @@ use crate::decide::context::Inputs;
 use crate::decide::guards::target::data_loss_hold;
 use crate::decide::placement::observe::fault::MIN_SWITCHOVER_TIME;
 use crate::decide::placement::observe::fences::has_source_died;
+use crate::decide::placement::observe::parts::{lacks_process, machines};
 use crate::decide::placement::observe::progress::{arrived_member, progress};
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::service_state::{
-    Move, MoveKind, MoveProgress, MoveStage, RegionId, Router, Run, Traffic,
+    Machines, Move, MoveKind, MoveProgress, MoveStage, RegionId, Router, Run, Traffic,
 };
 use crate::decide::placement::situation::{Phase, ServiceId};
 use crate::decide::policy::{decide_by, plan_duration};
@@ -161,8 +162,19 @@ impl<'a> Watch<'a> {
             is_acceptance_outdated: self.is_acceptance_outdated(),
             awaits_router_check: self.open_steps().any(|step| is_router_check(&run.plan.steps[step])),
             has_unfinished_fence: self.has_unfinished_fence(),
-            has_stopped_workloads: run.has_resized(&AdjustmentKind::Stop.in_region(&self.direction.pair.from)),
+            has_stopped_workloads: run.has_resized(&AdjustmentKind::Stop.in_region(&self.direction.pair.from))
+                || self.has_source_only_rebooted(),
         }
+    }
+
+    /// True if the move cannot reach its target or the router, and the machines that it leaves are back without their
+    /// processes. That is as if it had stopped them, and a start there ends the outage.
+    fn has_source_only_rebooted(self) -> bool {
+        let Self { inputs, now, direction, .. } = self;
+        let machines_in = |region| machines(inputs, now, direction, region);
+        machines_in(&direction.pair.from) == Machines::Answer
+            && lacks_process(inputs, now, direction)
+            && (machines_in(&direction.pair.to) == Machines::Silent || self.router_failing_for().is_some())
     }
 
     fn is_acceptance_outdated(self) -> bool {
@@ -300,7 +312,10 @@ impl<'a> Watch<'a> {
             {
                 false
             }
-            _ => run.steps[*step].attempts > 1 || self.observed().names().is_routing_unavailable(),
+            _ => {
+                let names = Observed::new(self.inputs, self.now, self.direction).names();
+                run.steps[*step].attempts > 1 || names.is_routing_unavailable() || names.is_router_silent()
+            }
         };
         let calls_router = |step: &StepIndex| {
             is_router_check(&run.plan.steps[*step]) || run.steps_with(EffectKind::Route).any(|route| route == *step)

@@ -34,7 +34,7 @@ pub(crate) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
         // customers have written after that move, so to keep it may cost far more than to leave it again.
         let pending = assessment.direction(rival).pending(inputs.ledger);
         if member[rival].succession == Succession::Replaced
-            && pending.is_some_and(|pending| pending.reason == PendingReason::WasActive)
+            && pending.is_some_and(|pending| pending.reason == PendingReason::WasActive || pending.failover.is_some())
             && is_primary(&ACTIVE)
         {
             return Serving::Nowhere;
@@ -46,15 +46,23 @@ pub(crate) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
                 && other.serves(ACTIVE)
                 && other.databases.iter().any(|shared| member.databases.contains(shared))
         });
-        return if is_contested || (serves_other_member && is_active_in_use(rival)) {
-            Serving::Probably(if has_source_fallen_idle(inputs, now, assessment.direction(rival)) {
-                rival
-            } else {
-                ACTIVE
-            })
+        return if is_contested && !has_source_fallen_idle(inputs, now, assessment.direction(rival)) {
+            Serving::Probably(ACTIVE)
+        } else if is_contested || (serves_other_member && is_active_in_use(rival)) {
+            Serving::Probably(rival)
         } else {
             Serving::From(rival)
         };
+    }
+    // To stay would overwrite the database to which the customers of another member write.
+    let serves_other_member = |id: &RegionId| {
+        assessment.unit.situation.members.iter().any(|other| {
+            other.region_at(member.places[id.0]).is_some_and(|there| other.serving_rivals().any(|own| own == there))
+                && other.databases.iter().any(|shared| member.databases.contains(shared))
+        })
+    };
+    if let Some(rival) = rivals.iter().copied().find(serves_other_member) {
+        return Serving::Probably(rival);
     }
     // A restart leaves the primary that people have made read-only, with all that its clients have written.
     let has_paused = |id: &RegionId| {

@@ -206,7 +206,8 @@ fn may_be_promoted_by_hand(observed: Observed<'_>) -> bool {
         let is_contradicted = observed.source() == Database::Writable && has_served_throughout(source, target);
         !is_contradicted && (!is_empty(target) || is_empty(source))
     };
-    observed.target() == Database::Writable && observed.pairs().all(is_possible)
+    // A restart since then has left it read-only, with all that it has taken.
+    matches!(observed.target(), Database::Writable | Database::Fenced) && observed.pairs().all(is_possible)
 }
 
 /// Compares a returned primary with its successor, before a reprotect overwrites it.

@@ -49,6 +49,11 @@ pub(crate) fn track_test_copy(cx: &mut DecideContext<'_>, now: Now, direction: D
     let (inputs, region) = (cx.inputs(), &direction.pair.to);
     let observed = Observed::new(inputs, now, direction);
     let is_stale = direction.pending(inputs.ledger).is_some_and(|pending| pending.is_stale);
+    // The clients of another service write to a database that both use.
+    let serves_member = || {
+        let has_traffic = |other| Observed::new(inputs, now, other).traffic(region) == Traffic::Here;
+        direction.sharing(inputs.settings, inputs).any(has_traffic)
+    };
     if direction.is_test_copy(inputs.ledger) {
         // People may have pointed the application to it since.
         let has_writers_alone = observed.pairs().all(|(source, target)| {
@@ -67,7 +72,7 @@ pub(crate) fn track_test_copy(cx: &mut DecideContext<'_>, now: Now, direction: D
         let has_clients = (has_stepped_down || (has_writers_alone && is_healthy)) && !has_further_primary;
         let is_over =
             observed.target() == Database::Standby || is_stale || direction.active_move(inputs.ledger).is_some();
-        if is_over || observed.traffic(region) == Traffic::Here || has_clients {
+        if is_over || observed.traffic(region) == Traffic::Here || has_clients || serves_member() {
             direction.update_roles(cx, now, |roles| roles.test_copies.retain(|other| other != region));
         }
     } else if observed.target() == Database::Writable
@@ -78,6 +83,7 @@ pub(crate) fn track_test_copy(cx: &mut DecideContext<'_>, now: Now, direction: D
         && !observed.targets().any(Detector::is_promoted_for_good)
         && !has_source_failed_since_promotion(inputs, now, direction)
         && is_source_in_use(inputs, now, direction)
+        && !serves_member()
     {
         direction.update_roles(cx, now, |roles| roles.test_copies.extend([region.clone()]));
     }

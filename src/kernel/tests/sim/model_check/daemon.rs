@@ -482,6 +482,7 @@ impl Daemon {
         let member = self.member(world, omitted);
         // This world has no disks, and its reprotects need no command and no time.
         let circumstances = Circumstances {
+            has_other_written_far_longer: false,
             serving: Serving::Nowhere,
             has_region_to_rejoin: false,
             is_copy_being_overwritten: false,
