@@ -7,6 +7,7 @@ use super::player::Player;
 use super::referee::{Referee, TICK};
 use super::rules::Finding;
 use super::trace::Kind;
+use kernel::Refusal;
 
 pub(super) struct History<'a> {
     pub(super) player: Player<'a>,
@@ -70,15 +71,26 @@ fn answer_pages(player: &mut Player<'_>, referee: &mut Referee) {
     else {
         return;
     };
-    // The rule on advice reports a line that cannot be read.
-    let Ok(commands) = (referee.read_command)(&line, player.engine().settings()) else { return };
-    let now = player.now().wall;
-    player.world.trace.push(now, Kind::Reply, format!("on-call runs `failoverd {line}`"));
-    let reply = obey(player, &commands, referee);
+    let Some(mut reply) = run_line(player, referee, &line) else { return };
+    // The loss has grown since the page, and the refusal says how to accept it.
+    if reply.as_ref().is_err_and(|refusal| refusal.message.starts_with("would lose")) && !line.contains("--allow") {
+        reply = run_line(player, referee, &format!("{line} --allow-data-loss 1h")).unwrap_or(reply);
+    }
     let Some(person) = &mut referee.on_call else { return };
     let Err(refusal) = reply else { return person.note_accepted(&line) };
-    player.world.trace.push(now, Kind::Reply, format!("refused: {refusal}"));
     if is_temporary(&refusal) {
         person.note_busy(&line);
     }
+}
+
+/// Returns `None` for a line that cannot be read, which the rule on advice reports.
+fn run_line(player: &mut Player<'_>, referee: &mut Referee, line: &str) -> Option<Result<(), Refusal>> {
+    let commands = (referee.read_command)(line, player.engine().settings()).ok()?;
+    let now = player.now().wall;
+    player.world.trace.push(now, Kind::Reply, format!("on-call runs `failoverd {line}`"));
+    let reply = obey(player, &commands, referee);
+    if let Err(refusal) = &reply {
+        player.world.trace.push(now, Kind::Reply, format!("refused: {refusal}"));
+    }
+    Some(reply)
 }

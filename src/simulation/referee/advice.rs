@@ -9,6 +9,7 @@ use crate::simulation::player::Player;
 use crate::simulation::rules::{Breach, Finding};
 use kernel::model::ServiceName;
 use kernel::model::time_format::format_span;
+use kernel::report::view::RequestedLoss;
 use kernel::{OperatorCommand, Refusal};
 
 const STEP: Duration = Duration::from_secs(2);
@@ -63,17 +64,21 @@ pub(super) fn check(player: &Player<'_>, memory: &Memory, page: &Page, read_comm
     })
 }
 
-/// Returns the services that a regional request covers, and does not name as blocked. The others have their own pages.
+/// Returns the services that a regional request covers, and can move without an accepted loss. The others have their own pages.
 fn requested_services(player: &Player<'_>) -> Vec<ServiceName> {
     let entries = player.status().requests.into_iter().flat_map(|request| request.services);
-    entries.filter(|entry| entry.blocked.is_none()).map(|entry| entry.service).collect()
+    entries
+        .filter(|entry| entry.blocked.is_none() && entry.loss == RequestedLoss::Within)
+        .map(|entry| entry.service)
+        .collect()
 }
 
-/// True if the region that could serve fails a check that writes, and another fails its check too. No probe shows which
+/// True if the region that could serve fails a check that needs the primary, and another fails its check too. No probe shows which
 /// of them would recover.
 fn do_all_checks_fail(scene: Scene<'_>) -> bool {
     let has_broken_page = scene.service.applications.iter().any(|application| application.is_page_broken);
-    scene.service.checks_by_writing && has_broken_page && scene.safe_choice() == scene.world.entry(scene.service)
+    let lacks_primary = scene.primary().is_some_and(|here| !scene.has_databases(here));
+    scene.is_check_failing_for_clients() || (has_broken_page && scene.service.hangs_without_primary && lacks_primary)
 }
 
 /// Repeats a command while a call is in flight, as the command line does, and while probes catch up.
@@ -107,6 +112,11 @@ fn play_out(copy: &mut Player<'_>, scenes: &[Scene<'_>]) {
 
 fn compare(before: Scene<'_>, after: Scene<'_>) -> Option<(Breach, String)> {
     let Some(entry) = after.world.entry(after.service).filter(|_| after.is_served()) else {
+        // Nothing is lost by leaving an emptied database, and the run then asks about a copy that has lost data too.
+        let is_emptied = |here| before.server_ids(here).any(|own| before.memory.servers[own].has_gone_back);
+        if before.primary().is_some_and(is_emptied) && after.active_run().is_some_and(is_stopped) {
+            return None;
+        }
         if before.is_served() {
             return Some((Breach::AdviceTakesDatabase, "after which customers are no longer served".to_owned()));
         }
@@ -136,18 +146,21 @@ fn compare(before: Scene<'_>, after: Scene<'_>) -> Option<(Breach, String)> {
             let (stale, current) = (&before.world.databases[old], &before.world.databases[successor]);
             let given_up = before.missing(old).shared_with(&current.log).duration();
             let text = format!("which keeps a former primary, and gives up {} of writes", format_span(given_up));
-            let kept = before.missing(successor).shared_with(&stale.log).duration();
+            // What it takes while its fence is under way counts as stranded, but this choice keeps that too.
+            let acknowledged = &before.world.databases.cluster(old).acknowledged;
+            let kept = acknowledged.shared_with(&stale.log).without(&current.log).duration();
             let is_open = before.could_serve(before.service.region(&current.place().into())?);
             return (is_open && given_up > kept + before.limits.excessive_loss())
                 .then_some((Breach::AdviceLosesMore, text));
         }
+        let is_former_primary = before.has_been_moved() && !before.is_shown_as_active(old);
         let old = &before.world.databases[old];
         let lost = after.missing(new).shared_with(&old.log).duration();
         let text = format!("which gives up {} of the customers' writes in {}", format_span(lost), old.probe.as_ref()?);
         // Who is served keeps the database. To move it without a loss is to keep it.
         let allowed = match before.is_served() {
             // A former primary that has the clients again may be left for the one that has more of their writes.
-            true if is_replaced => after.world.databases[new].log.without(&old.log).duration(),
+            true if is_replaced || is_former_primary => after.world.databases[new].log.without(&old.log).duration(),
             true => Duration::ZERO,
             false => before.limits.excessive_loss(),
         };

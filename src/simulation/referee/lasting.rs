@@ -93,6 +93,10 @@ fn stuck(scene: Scene<'_>) -> Option<String> {
     {
         return None;
     }
+    // If it has crashed everywhere, no probe shows where a stopped application would start now.
+    if scene.own.crashed_in.len() == scene.service.applications.len() {
+        return None;
+    }
     let region = scene.safe_choice().filter(|region| !scene.has_pool_out_of_reach(*region))?;
     Some(format!(
         "customers are not served, although {} could, and lacks {} of writes",

@@ -46,6 +46,8 @@ pub(super) struct ServiceMemory {
     /// True if a person has sent the clients where they are, or made their database read-only, until they are served.
     pub(super) is_changed_by_hand: bool,
     pub(super) records_set: u32,
+    /// The regions in which its application has crashed at a start, and has not run since.
+    pub(super) crashed_in: BTreeSet<usize>,
     /// The region to which a person has set a record without moving the databases, for as long as one leads there.
     pub(super) set_back_to: Option<usize>,
     /// The region that an operator has chosen since the last event, until it serves.

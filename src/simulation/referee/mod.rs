@@ -33,7 +33,7 @@ use super::session::Watcher;
 use super::world::work::Change;
 use super::world::{Seat, World};
 use kernel::journal::state::run::RunLedger;
-use kernel::model::{JournalEntry, JournalRecord, MonoTime, Notice, Purpose, RunResult, ScenarioName};
+use kernel::model::{JournalEntry, JournalRecord, MonoTime, Notice, Purpose, Requester, RunResult, ScenarioName};
 use kernel::{Answer, Engine, OperatorCommand, Refusal};
 
 /// The interval at which the referee judges.
@@ -277,7 +277,8 @@ impl Watcher for Referee {
             }
             JournalEntry::RunEnded { run, result: RunResult::Done } => {
                 let run = &engine.ledger().runs[run];
-                if let Purpose::Switchover { .. } = run.purpose
+                if let Purpose::Switchover { by } = &run.purpose
+                    && !matches!(by, Requester::SharedDatabase { .. })
                     && let Some(index) = declared_service(world, engine, &run.scenario)
                     && self.memory.services[index].chosen.is_none()
                     && let Some(pair) = engine.settings().scenario(&run.scenario).and_then(|own| own.regions.as_ref())

@@ -19,6 +19,8 @@ pub(super) fn predicted_recovery(scene: Scene<'_>, action: &Action) -> Option<Du
     let failover = waits + scene.unit().filter_map(shown_time).max()?;
     // The status predicts the loss of a region. A lesser fault may wait for the region's own failover, or take a switchover.
     let any_move = scene.unit().map(|own| own.limits.reaction + own.limits.longest_move).fold(failover, Duration::max);
+    // Connections that an application keeps are closed one TTL after the move, or they would return to the same server.
+    let any_move = if scene.service.keeps_connections { any_move + limits.ttl } else { any_move };
     match action {
         Action::Place { name, is_up: false, .. } if region.as_str() == name => Some(failover.min(limits.rto)),
         Action::Probes { probes, state: TargetState::Down, seen_from: None } => {

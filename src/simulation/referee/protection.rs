@@ -12,8 +12,9 @@ use crate::simulation::rules::{Breach, Finding};
 use crate::simulation::script::Action;
 use crate::simulation::trace::Kind;
 use kernel::OperatorCommand;
+use kernel::journal::state::incident::Incident;
 use kernel::model::time_format::format_span;
-use kernel::model::{PolicyDecision, RegionName, Work};
+use kernel::model::{Hold, PolicyDecision, RegionName, Work};
 use kernel::report::view::StatusView;
 
 const STEP: Duration = Duration::from_secs(2);
@@ -74,9 +75,11 @@ fn lose(mut copy: Player<'_>, region: &RegionName, mut waiting: Vec<Scene<'_>>) 
 /// Returns the commands that approve what is asked, and accept no loss beyond the RPO.
 fn approvals(player: &Player<'_>) -> Vec<OperatorCommand> {
     let (ledger, mut commands) = (player.engine().ledger(), Vec::new());
-    for open in
-        ledger.open_incidents().filter(|open| matches!(open.policy_decision, Some(PolicyDecision::AskApproval { .. })))
-    {
+    // The incident of an earlier outage may still be open, with a request that has expired.
+    let is_asked = |open: &&Incident| {
+        matches!(open.policy_decision, Some(PolicyDecision::AskApproval { .. } | PolicyDecision::Hold(Hold::NoAnswer)))
+    };
+    for open in ledger.open_incidents().filter(is_asked) {
         commands.push(OperatorCommand::Approve {
             incident: open.id.clone(),
             plan_hash: None,

@@ -107,6 +107,13 @@ fn service(memory: &mut Memory, world: &World<'_>, engine: &Engine, index: usize
 
     let own = &mut memory.services[index];
     own.set_back_to = set_back_to;
+    for (region, application) in world.services[index].applications.iter().enumerate() {
+        if application.crashes {
+            own.crashed_in.insert(region);
+        } else if application.is_started() {
+            own.crashed_in.remove(&region);
+        }
+    }
     own.hidden_since =
         (is_hidden || (!is_served && own.hidden_since.is_some())).then(|| own.hidden_since.unwrap_or(now));
     for (holds, time) in [

@@ -2,9 +2,10 @@
 
 use super::memory::Help;
 use super::scene::{Scene, is_stopped};
+use crate::simulation::world::server::ServerId;
 use kernel::journal::state::incident::Incident;
 use kernel::journal::state::run::RunLedger;
-use kernel::model::{AdjustmentKind, Hold, Mode, PolicyDecision};
+use kernel::model::{AdjustmentKind, Hold, Mode, PolicyDecision, Purpose, Requester, RunResult};
 
 /// True if the daemon, with whoever is on call, must end an outage now. The owner has told a service to wait for those
 /// in its `after`.
@@ -30,7 +31,9 @@ fn needs_person(scene: Scene<'_>) -> bool {
         || awaits_retry
         || scene.memory.have_people_interfered
         || is_loss_unknown(scene)
+        || is_rejoin_too_slow(scene)
         || may_move_be_futile(scene)
+        || (has_clients_at_standby(scene) && scene.is_check_failing_for_clients())
         || may_run_elsewhere(scene)
         || may_have_written_at_target(scene)
 }
@@ -40,11 +43,22 @@ fn is_limited(scene: Scene<'_>) -> bool {
     let is_own = |incident: &&Incident| {
         scene.engine.settings().scenario(&incident.scenario).is_some_and(|own| own.service == scene.service.name)
     };
+    // Another hold may hide the cool-down.
+    let is_cooling_down = |incident: &Incident| {
+        let mut failovers = scene.runs().filter(|run| run.service == scene.service.name && run.incident.is_some());
+        failovers.any(|run| {
+            matches!(run.ended, Some((RunResult::Done, _)))
+                && run.purpose == Purpose::Automatic
+                && incident.opened.since(run.started) + scene.limits.rto < scene.engine.settings().cool_down.get()
+                && matches!(incident.policy_decision, Some(PolicyDecision::Hold(Hold::LagUnknown { .. })))
+        })
+    };
     scene.engine.ledger().open_incidents().filter(is_own).any(|incident| {
-        matches!(
-            incident.policy_decision,
-            Some(PolicyDecision::Hold(CoolDown { .. } | FailoverLimit { .. } | Flapping { .. }))
-        )
+        is_cooling_down(incident)
+            || matches!(
+                incident.policy_decision,
+                Some(PolicyDecision::Hold(CoolDown { .. } | FailoverLimit { .. } | Flapping { .. }))
+            )
     })
 }
 
@@ -57,10 +71,31 @@ fn is_loss_unknown(scene: Scene<'_>) -> bool {
         let primary = databases.serving(server);
         databases[server].history != databases[primary].history && !databases[primary].answers()
     };
+    // Only the router could show that the writes of a promoted copy are a test's.
+    let may_have_clients = |server: ServerId| scene.memory.servers[server].is_promoted_by_hand && !scene.router_works();
     scene.memory.has_old_journal
         || scene.own.hidden_since.is_some()
-        || servers.any(|server| scene.memory.servers[server].has_gone_back)
+        || servers.any(|server| scene.memory.servers[server].has_gone_back || may_have_clients(server))
         || scene.safe_choice().is_some_and(|region| scene.server_ids(region).any(has_not_followed))
+}
+
+/// True if the only region that could serve is a former primary, and the RTO leaves no time to rejoin it. A person then
+/// chooses between that wait and an unknown loss. After a switchover, the rejoin has been asked for.
+fn is_rejoin_too_slow(scene: Scene<'_>) -> bool {
+    let (limits, databases) = (scene.limits, &scene.world.databases);
+    let is_former_primary =
+        |server: ServerId| databases[server].source.is_none() && databases.serving(server) != server;
+    let is_ordered = |run: &RunLedger| matches!(run.purpose, Purpose::Switchover { by: Requester::Operator { .. } });
+    let lost_already = scene.memory.last_event.since(scene.own.served_at).max(limits.reaction);
+    scene
+        .safe_choice()
+        .is_some_and(|region| Some(region) != scene.primary() && scene.server_ids(region).any(is_former_primary))
+        && lost_already + limits.reprotect + limits.longest_move > limits.rto
+        && !scene.runs().any(is_ordered)
+}
+
+fn has_clients_at_standby(scene: Scene<'_>) -> bool {
+    scene.primary().is_some_and(|here| scene.servers(here).any(|server| server.source.is_some()))
 }
 
 /// True if the databases answer, and nothing shows that a standby would do better (S18): its application is not

@@ -241,11 +241,28 @@ impl<'s> Scene<'s> {
     /// True if a move that the daemon has finished left this server, and a person has since set a record back to it.
     pub(super) fn is_left_by_move(self, server: ServerId) -> bool {
         let place = self.world.databases[server].place();
-        let placement = self.memory.shown.as_ref().and_then(|status| status.placement(&self.service.name));
         self.own.set_back_to.is_some_and(|region| self.name(region).as_str() == place)
-            && placement.is_some_and(|placement| placement.active.as_str() != place)
+            && !self.is_shown_as_active(server)
             && !self.memory.servers[server].is_promoted_by_hand
             && self.has_been_moved()
+    }
+
+    /// True if the status calls the server's region the active one.
+    pub(super) fn is_shown_as_active(self, server: ServerId) -> bool {
+        let placement = self.memory.shown.as_ref().and_then(|status| status.placement(&self.service.name));
+        placement.is_none_or(|placement| placement.active.as_str() == self.world.databases[server].place())
+    }
+
+    /// True if the region that could serve fails a check that writes, only because it has the clients and no primary,
+    /// while the application or its page fails in another. No probe shows which of them would recover.
+    pub(super) fn is_check_failing_for_clients(self) -> bool {
+        let fails = |region: usize| {
+            self.service.applications[region].is_page_broken || !self.world.could_run(self.service, region)
+        };
+        let is_up = |region: &usize| !self.world.network.is_lost(self.name(*region).as_str());
+        self.service.checks_by_writing
+            && self.safe_choice() == self.world.entry(self.service)
+            && self.service.regions().filter(is_up).any(fails)
     }
 
     /// True if the daemon has finished a move of the service.

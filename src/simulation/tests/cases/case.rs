@@ -27,8 +27,6 @@ const TICK: Duration = Duration::from_millis(200);
 pub(super) struct Case {
     pub(super) setup: Setup,
     pub(super) history: History<'static>,
-    /// A breach that has its entry in known_wrong.toml, and that this case is not about.
-    pub(super) known: Option<Breach>,
 }
 
 impl Case {
@@ -46,7 +44,7 @@ impl Case {
         let mut player = Player::new(model, setup.settings(), &properties, DEFAULT_START, daemons);
         player.world.databases.servers.iter_mut().for_each(|server| server.lag = TICK);
         player.world.records.iter_mut().for_each(|record| record.ttl = Duration::ZERO);
-        let mut case = Self { setup, history: History::judged(player, read_command), known: None };
+        let mut case = Self { setup, history: History::judged(player, read_command) };
         case.history.run_until(Duration::from_secs(1));
         case
     }
@@ -271,7 +269,7 @@ impl Case {
     }
 
     pub(super) fn violation(&self) -> Option<&Finding> {
-        self.findings().iter().find(|finding| Some(finding.breach) != self.known)
+        self.findings().first()
     }
 
     /// Returns the end of the timeline, for the report of a failure.

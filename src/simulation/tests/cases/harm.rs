@@ -66,7 +66,6 @@ fn fail_over_twice(case: &mut Case) -> Duration {
 fn restored_state_does_not_fence_the_primary() {
     let setup = Setup { has_traffic_probes: false, ..Setup::default() };
     let case = play(setup, (Harm::EpochsIgnored, Breach::ServingSideDemoted), |case| {
-        case.known = Some(Breach::AdviceTakesDatabase);
         let backup = fail_over_twice(case);
         case.restore_state(backup);
         case.restart(1);

@@ -12,8 +12,6 @@ fn shared_database() -> Case {
 #[test]
 fn fence_that_has_started_spares_a_side_that_got_the_traffic() {
     let mut case = Case::new(Setup { traffic_interval_secs: 10, ..Setup::default() });
-    // With a read of the record every 10 s, both sides seem to have as many writes.
-    case.known = Some(Breach::AdviceLosesMore);
     case.lose(A);
     case.run_for(25);
     case.restart(A);
@@ -98,7 +96,6 @@ fn operator_fails_over_although_state_and_region_are_lost_together() {
 #[test]
 fn mark_of_a_lost_daemon_outlasts_a_restart_and_yields_to_an_operator() {
     let mut case = Case::new(Setup::default());
-    case.known = Some(Breach::AdviceRefused);
     case.given("second daemon starts in a");
     case.run_for(10);
     assert!(case.command(fail_over_to_b()).is_err_and(|refusal| refusal.message.contains("another daemon")));
@@ -164,7 +161,6 @@ fn window_of_one_service_holds_its_shared_database() {
 #[test]
 fn damaged_epoch_is_never_adopted_and_blocks_until_it_is_removed() {
     let mut case = Case::new(Setup::default());
-    case.known = Some(Breach::AdviceRefused);
     case.server_mut(SHOP, B).epoch = Epoch(u64::MAX);
     case.run_for(30);
     assert_eq!((case.ledger().epoch, case.reason()), (Epoch(0), Some(Reason::RoleConflict)));
