@@ -193,9 +193,9 @@ pub(crate) fn take_result(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver
 /// move went on, it would send its clients to a former primary.
 fn is_left_behind(inputs: Inputs<'_>, run: &RunLedger) -> bool {
     let (ledger, units) = (inputs.ledger, inputs.decider.units());
-    // A large unit has many runs, so only a stopped one looks at more than its lead.
+    // A large unit has many runs, so only a stopped lead looks at all members. The others end with it.
     let others = match ledger.lead_of(run) {
-        _ if run.is_parked() => units.group_of(&run.service),
+        None if run.is_parked() => units.group_of(&run.service),
         Some(lead) if lead.ended.is_some() => std::slice::from_ref(&lead.service),
         _ => return false,
     };

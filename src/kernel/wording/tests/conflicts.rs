@@ -18,6 +18,8 @@ fn every_conflict() {
         OtherDaemon { costly_offer: None, second_primary: None, daemon: "dr-2".into(), label: "shop".into() },
         UnknownEpoch { epoch: Epoch(7) },
         UnknownEpochBeforeUpgrade { epoch: Epoch(7) },
+        DamagedEpoch { epoch: Epoch(u64::MAX) },
+        RivalIsLost,
         ActiveLostData,
         MoveIsStuck,
         TargetIsLost,

@@ -32,6 +32,7 @@ fn every_reason_not_to_start() {
     ];
     let vetoes = [
         Veto::RouterFails { active: east },
+        Veto::TargetIsSilent { active: east, target: north },
         Veto::OtherServes { region: north },
         Veto::Member { member, shared: "database", obstacle: obstacles[0] },
     ];
