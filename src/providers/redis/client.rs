@@ -289,9 +289,26 @@ pub async fn query<T: FromRedisValue>(
     command: &Cmd,
     deadline: Instant,
 ) -> Result<T, Failure> {
-    match tokio::time::timeout_at(deadline.into(), command.query_async(connection)).await {
-        Ok(Ok(reply)) => Ok(reply),
-        Ok(Err(error)) => Err(classify(&error)),
+    within(deadline, command.query_async(connection)).await
+}
+
+/// Sends commands in one round trip, with no other command between them, and returns the result of each.
+pub(crate) async fn query_each(
+    connection: &mut MultiplexedConnection,
+    commands: &[Cmd],
+    deadline: Instant,
+) -> Result<Vec<Result<redis::Value, Failure>>, Failure> {
+    let mut pipeline = redis::pipe();
+    for command in commands {
+        pipeline.add_command(command.clone());
+    }
+    let replies: Vec<redis::Value> = within(deadline, pipeline.ignore_errors().query_async(connection)).await?;
+    Ok(replies.into_iter().map(|reply| reply.extract_error().map_err(|error| classify(&error))).collect())
+}
+
+async fn within<T>(deadline: Instant, request: impl Future<Output = Result<T, RedisError>>) -> Result<T, Failure> {
+    match tokio::time::timeout_at(deadline.into(), request).await {
+        Ok(reply) => reply.map_err(|error| classify(&error)),
         Err(_) => Err(Failure::unknown("redis: no answer in time")),
     }
 }

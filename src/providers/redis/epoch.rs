@@ -13,7 +13,7 @@ use std::time::Instant;
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, Value as Reply, cmd};
 
-use crate::redis::client::{execute, query};
+use crate::redis::client::{execute, query, query_each};
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::traits::{ActionContext, ActionResult};
 
@@ -62,20 +62,24 @@ pub(crate) async fn read_epoch(
     connection: &mut MultiplexedConnection,
     deadline: Instant,
 ) -> Result<StoredEpoch, Failure> {
-    let stored: Option<Vec<u8>> = match query(connection, cmd("GET").arg(EPOCH_KEY), deadline).await {
-        Ok(stored) => stored,
+    parse_epoch(query(connection, cmd("GET").arg(EPOCH_KEY), deadline).await)
+}
+
+fn parse_epoch(reply: Result<Reply, Failure>) -> Result<StoredEpoch, Failure> {
+    let stored = match reply {
+        Ok(Reply::Nil) => return Ok(StoredEpoch::Value(0)),
+        Ok(Reply::BulkString(stored)) => stored,
+        Ok(_) => return Err(Failure::unknown(format!("redis: the key {EPOCH_KEY} is read as no string"))),
         Err(failure) if failure.kind == FailureKind::Unknown => return Err(failure),
         Err(failure) => return Ok(StoredEpoch::Unreadable(failure.reason)),
     };
-    let Some(stored) = stored else { return Ok(StoredEpoch::Value(0)) };
     let number = std::str::from_utf8(&stored).ok().and_then(|text| text.parse().ok());
     number
         .map(StoredEpoch::Value)
         .ok_or_else(|| Failure::refused(format!("redis: the key {EPOCH_KEY} holds no number; remove it")))
 }
 
-/// Runs one or more commands atomically, unless a higher epoch has changed the server. Returns the epoch note for the
-/// evidence. The permit is checked immediately before the command that takes effect.
+/// Runs one or more commands atomically, unless a higher epoch has changed the server. See [`WatchedEpoch::run`].
 pub(crate) async fn run_guarded(
     context: &ActionContext,
     connection: &mut MultiplexedConnection,
@@ -83,96 +87,105 @@ pub(crate) async fn run_guarded(
     order: WriteOrder,
     deadline: Instant,
 ) -> ActionResult<String> {
-    let Some(unguarded_reason) = prepare_transaction(context, connection, commands, order, deadline).await? else {
-        return exec_transaction(context, connection, order, deadline).await;
-    };
-    let command = if let [command] = commands {
-        command
-    } else {
-        query::<Reply>(connection, &cmd("MULTI"), deadline).await?;
-        queue(connection, commands, deadline).await?;
-        &cmd("EXEC")
-    };
-    let permit = context.acquire_permit()?;
-    execute(permit, connection, command, deadline).await?;
-    Ok(format!("; older epochs are not fenced off: {unguarded_reason}"))
+    WatchedEpoch::read(connection, deadline).await?.run(context, connection, commands, order, deadline).await
 }
 
-/// Queues the change and the epoch write. Returns `Some` with the reason if the change must proceed unguarded.
-async fn prepare_transaction(
+/// The stored epoch, whose key the connection watches until its next transaction.
+pub(crate) struct WatchedEpoch {
+    pub(crate) stored: StoredEpoch,
+    /// The result of an empty transaction. Where `MULTI` is refused, the commands behind it would run one by one.
+    transactions: Result<(), Failure>,
+    watch: Result<(), Failure>,
+}
+
+impl WatchedEpoch {
+    /// Watches the key and then reads it, in one round trip.
+    pub(crate) async fn read(connection: &mut MultiplexedConnection, deadline: Instant) -> Result<Self, Failure> {
+        let commands =
+            [cmd("MULTI"), cmd("EXEC"), cmd("WATCH").arg(EPOCH_KEY).to_owned(), cmd("GET").arg(EPOCH_KEY).to_owned()];
+        let replies = query_each(connection, &commands, deadline).await?;
+        let [begun, ended, watched, stored] = replies.try_into().map_err(|_| incomplete_reply())?;
+        Ok(Self { stored: parse_epoch(stored)?, transactions: begun.and(ended).map(drop), watch: watched.map(drop) })
+    }
+
+    /// Runs the commands and writes the epoch, in one round trip. Returns the epoch note for the evidence.
+    pub(crate) async fn run(
+        self,
+        context: &ActionContext,
+        connection: &mut MultiplexedConnection,
+        commands: &[Cmd],
+        order: WriteOrder,
+        deadline: Instant,
+    ) -> ActionResult<String> {
+        self.stored.check(context)?;
+        let obstacle = match (self.watch.and(self.transactions.clone()), self.stored) {
+            (Err(Failure { reason, .. }), _) | (_, StoredEpoch::Unreadable(reason)) => reason,
+            (Ok(()), StoredEpoch::Value(_)) => {
+                let write = cmd("EVAL").arg(SET_EPOCH_SCRIPT).arg(1).arg(EPOCH_KEY).arg(context.epoch.0).to_owned();
+                let mut guarded = commands.to_vec();
+                guarded.insert(if order == WriteOrder::Before { 0 } else { guarded.len() }, write);
+                match run_transaction(context, connection, &guarded, deadline).await? {
+                    Transaction::Executed(replies) => return Ok(describe_epoch_write(&replies, order)),
+                    // If the change itself was rejected, rather than the epoch write, it fails again below.
+                    Transaction::Rejected(failure) => failure.reason,
+                }
+            }
+        };
+        if let [command] = commands {
+            let permit = context.acquire_permit()?;
+            execute(permit, connection, command, deadline).await?;
+        } else {
+            self.transactions?;
+            if let Transaction::Rejected(failure) = run_transaction(context, connection, commands, deadline).await? {
+                return Err(failure.into());
+            }
+        }
+        Ok(format!("; older epochs are not fenced off: {obstacle}"))
+    }
+}
+
+enum Transaction {
+    Executed(Vec<Reply>),
+    /// The server would not queue one of the commands, and has run none.
+    Rejected(Failure),
+}
+
+async fn run_transaction(
     context: &ActionContext,
     connection: &mut MultiplexedConnection,
     commands: &[Cmd],
-    order: WriteOrder,
     deadline: Instant,
-) -> ActionResult<Option<String>> {
-    let (watch, multi) = (cmd("WATCH").arg(EPOCH_KEY).to_owned(), cmd("MULTI"));
-    let (mut for_watch, mut for_read) = (connection.clone(), connection.clone());
-    let (watched, stored, begun) = tokio::join!(
-        query::<Reply>(&mut for_watch, &watch, deadline),
-        read_epoch(&mut for_read, deadline),
-        query::<Reply>(connection, &multi, deadline)
-    );
-    let (stored, has_begun) = (stored?, begun.is_ok());
-    stored.check(context)?;
-    let obstacle = match (watched.and(begun), stored) {
-        (Err(failure), _) if failure.kind == FailureKind::Unknown => return Err(failure.into()),
-        (Err(Failure { reason, .. }), _) | (_, StoredEpoch::Unreadable(reason)) => reason,
-        (Ok(_), StoredEpoch::Value(_)) => {
-            let write = cmd("EVAL").arg(SET_EPOCH_SCRIPT).arg(1).arg(EPOCH_KEY).arg(context.epoch.0).to_owned();
-            let mut transaction = commands.to_vec();
-            transaction.insert(if order == WriteOrder::Before { 0 } else { transaction.len() }, write);
-            return queue_or_discard(connection, &transaction, deadline).await;
-        }
+) -> ActionResult<Transaction> {
+    let commands = [&[cmd("MULTI")], commands, &[cmd("EXEC")]].concat();
+    let mut rejection = None;
+    let exchange = async {
+        let mut replies = query_each(connection, &commands, deadline).await?.into_iter();
+        let (begun, executed) = replies.next().zip(replies.next_back()).ok_or_else(incomplete_reply)?;
+        // The commands have then run outside of a transaction, each with its own result.
+        begun.map_err(|failure| Failure::unknown(failure.reason))?;
+        rejection = replies.find_map(Result::err);
+        executed
     };
-    if has_begun {
-        query::<Reply>(connection, &cmd("DISCARD"), deadline).await?;
-    }
-    Ok(Some(obstacle))
-}
-
-/// Queues all commands. Returns `Some` with the reason if the change must proceed unguarded.
-async fn queue_or_discard(
-    connection: &mut MultiplexedConnection,
-    commands: &[Cmd],
-    deadline: Instant,
-) -> ActionResult<Option<String>> {
-    if let Err(failure) = queue(connection, commands, deadline).await {
-        if failure.kind == FailureKind::Unknown {
-            return Err(failure.into());
-        }
-        // Nothing takes effect without EXEC. If the change itself was rejected, rather than the epoch write, it fails
-        // again when it is sent alone.
-        query::<Reply>(connection, &cmd("DISCARD"), deadline).await?;
-        return Ok(Some(failure.reason));
-    }
-    Ok(None)
-}
-
-/// Queues the commands in one round trip. Unlike in a pipeline of the client, a rejected one reports its own error.
-async fn queue(connection: &mut MultiplexedConnection, commands: &[Cmd], deadline: Instant) -> Result<(), Failure> {
-    let mut queued = Vec::new();
-    for command in commands {
-        let mut connection = connection.clone();
-        queued.push(async move { query::<Reply>(&mut connection, command, deadline).await.map(drop) });
-    }
-    futures::future::join_all(queued).await.into_iter().collect()
-}
-
-async fn exec_transaction(
-    context: &ActionContext,
-    connection: &mut MultiplexedConnection,
-    order: WriteOrder,
-    deadline: Instant,
-) -> ActionResult<String> {
     let permit = context.acquire_permit()?;
-    let Reply::Array(replies) = execute(permit, connection, &cmd("EXEC"), deadline).await? else {
+    let executed = permit.send(exchange).await;
+    if let Some(failure) = rejection {
+        return Ok(Transaction::Rejected(failure));
+    }
+    let Reply::Array(replies) = executed? else {
         // The key was written after it was read, so the transaction was aborted.
         check(context, connection, deadline).await?;
         return Err(Failure::retryable(format!("redis: the key {EPOCH_KEY} was written in between")).into());
     };
+    Ok(Transaction::Executed(replies))
+}
+
+fn incomplete_reply() -> Failure {
+    Failure::unknown("redis: it has not answered each command")
+}
+
+fn describe_epoch_write(replies: &[Reply], order: WriteOrder) -> String {
     let script_reply = if order == WriteOrder::Before { replies.first() } else { replies.last() };
-    Ok(match script_reply {
+    match script_reply {
         Some(Reply::BulkString(script_reply)) if script_reply == b"OK" => String::new(),
         Some(Reply::SimpleString(script_reply)) if script_reply == "OK" => String::new(),
         Some(Reply::Okay) => String::new(),
@@ -181,5 +194,5 @@ async fn exec_transaction(
             format!("; the epoch could not be stored: {script_reply}")
         }
         _ => "; the epoch could not be stored".to_owned(),
-    })
+    }
 }

@@ -111,13 +111,13 @@ async fn mysql_and_mariadb_pause_for_at_most_eight_round_trips() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn redis_pauses_for_at_most_eight_round_trips() -> Result<()> {
+async fn redis_pauses_for_at_most_six_round_trips() -> Result<()> {
     let (mut daemon, master) = (FarDaemon::default(), Redis::primary(RedisOptions::default()).await?);
     let replica = Redis::primary(RedisOptions::default()).await?;
     replica.call::<()>(&["REPLICAOF", "127.0.0.1", &master.port().to_string()]).await?;
     replica.wait_online().await?;
     let urls = [daemon.reach(&master.url()).await?, daemon.reach(&replica.url()).await?];
-    let count = daemon.switch_over(steps("redis", "master", urls), Some("1000000"), "EXEC").await?;
-    assert!(count <= 8, "{count}");
+    let count = daemon.switch_over(steps("redis", "master", urls), Some("1000000"), "REPLICAOF").await?;
+    assert!(count <= 6, "{count}");
     Ok(())
 }

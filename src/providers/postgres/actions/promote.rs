@@ -235,7 +235,11 @@ impl TryAction for Promote {
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         let deadline = call_deadline(context, READ_TIMEOUT);
         let session = self.connect(context, deadline).await?;
-        let (ServerState { in_recovery, evidence, .. }, epochs) = self.inspect(&session, deadline).await?;
+        // The timeline is read second, so that it is that of a server whose recovery has ended.
+        let on_own_timeline =
+            async { if self.params.lift_fence { is_on_own_timeline(&session, deadline).await } else { Ok(false) } };
+        let (inspected, is_on_own_timeline) = tokio::join!(self.inspect(&session, deadline), on_own_timeline);
+        let (ServerState { in_recovery, evidence, .. }, epochs) = inspected?;
         if in_recovery {
             // A long backlog can meet a query at any time.
             if epochs.check(context).is_ok() {
@@ -244,7 +248,7 @@ impl TryAction for Promote {
             context.keep(&self.params.url, session);
             return Ok(Verified::NotYet { evidence });
         }
-        if self.params.lift_fence && is_on_own_timeline(&session, deadline).await? {
+        if is_on_own_timeline? {
             // Its commits may wait for a standby as they did before. The probe reports that.
             session.query("SET synchronous_commit = local", deadline).await?;
         }

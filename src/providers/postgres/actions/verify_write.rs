@@ -33,15 +33,20 @@ pub(crate) async fn prove_writable(
     session: &Session,
     deadline: Instant,
 ) -> Result<Verified, Failure> {
-    if session.query_value("SELECT current_setting('transaction_read_only')", deadline).await? != "off" {
-        return Ok(Verified::NotYet { evidence: "not in recovery, and transactions are read-only by default".into() });
-    }
     let epoch = context.epoch;
-    let sql = format!("SELECT pg_logical_emit_message(true, 'failoverd', 'epoch={epoch}')::text, txid_current()::text");
+    // The server would emit the message in a read-only transaction too.
+    let sql = format!(
+        "SELECT pg_logical_emit_message(true, 'failoverd', 'epoch={epoch}')::text, txid_current()::text \
+         WHERE current_setting('transaction_read_only') = 'off'"
+    );
     let commit_deadline = deadline.min(Instant::now() + COMMIT_TIMEOUT);
-    let (lsn, transaction) = match session.query_row(&sql, commit_deadline).await.map(|row| row.into_iter()) {
-        Ok(mut row) => match (row.next().flatten(), row.next().flatten()) {
-            (Some(lsn), Some(transaction)) => (lsn, transaction),
+    let (lsn, transaction) = match session.query(&sql, commit_deadline).await.map(|result| result.first) {
+        Ok(None) => {
+            let evidence = "not in recovery, and transactions are read-only by default".into();
+            return Ok(Verified::NotYet { evidence });
+        }
+        Ok(Some(row)) => match <[_; 2]>::try_from(row) {
+            Ok([Some(lsn), Some(transaction)]) => (lsn, transaction),
             _ => {
                 return Ok(Verified::NotYet {
                     evidence: "not in recovery, and a write was answered with nothing".into(),

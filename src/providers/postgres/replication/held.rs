@@ -23,8 +23,9 @@ pub(crate) const OWN_TIMELINES: &str = "failoverd.own_timelines";
 /// True if a primary began its current timeline by leaving such a recovery, and not as a promoted standby.
 pub(crate) async fn is_on_own_timeline(session: &Session, deadline: Instant) -> Result<bool, Failure> {
     let sql = format!(
-        "SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint::text \
-         = ANY (string_to_array(concat(current_setting('{OWN_TIMELINES}', true)), ' '))"
+        "SELECT CASE WHEN pg_is_in_recovery() THEN false \
+         ELSE ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint::text \
+         = ANY (string_to_array(concat(current_setting('{OWN_TIMELINES}', true)), ' ')) END"
     );
     Ok(session.query_value(&sql, deadline).await? == "t")
 }

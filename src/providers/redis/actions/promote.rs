@@ -7,11 +7,11 @@ use redis::{Cmd, cmd};
 use serde_json::Value;
 
 use crate::redis::client::{connect, query, resume};
-use crate::redis::epoch::{StoredEpoch, WriteOrder};
+use crate::redis::epoch::{WatchedEpoch, WriteOrder};
 use crate::redis::readiness::{Check, OF_PROMOTION};
 use crate::redis::replication::{Role, fetch_role, parse_info};
 use crate::redis::reprotect::min_replicas;
-use crate::redis::{RedisPromote, epoch, write_block};
+use crate::redis::{RedisPromote, write_block};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::config::SecretText;
@@ -33,7 +33,7 @@ struct ServerState {
     /// See [`Promote::to_suspend`].
     unmet: Option<u64>,
     /// A server that needs no promotion may have any value in the key.
-    epoch: Result<StoredEpoch, Failure>,
+    epoch: Result<WatchedEpoch, Failure>,
 }
 
 impl Promote {
@@ -50,7 +50,7 @@ impl Promote {
             fetch_role(&mut for_role, deadline),
             write_block::is_set(&mut for_fence, deadline),
             self.to_suspend(&mut for_replicas, deadline),
-            epoch::read_epoch(&mut for_epoch, deadline),
+            WatchedEpoch::read(&mut for_epoch, deadline),
             query::<String>(server, &everything, deadline),
         );
         let role = role?;
@@ -159,7 +159,7 @@ impl TryAction for Promote {
                 Observed::NotDone { evidence, before: serde_json::json!({ "host": host, "port": port }) }
             }
         };
-        epoch?.check(context)?;
+        epoch?.stored.check(context)?;
         Ok(observed)
     }
 
@@ -167,18 +167,20 @@ impl TryAction for Promote {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
         let mut connection = resume(context, &self.params.url, deadline).await?;
         let ServerState { role, is_fenced, unmet, epoch } = self.inspect(&mut connection, deadline).await?;
-        if is_fenced || unmet.is_some() {
-            epoch?.check(context)?;
-            write_block::lift(context, &mut connection, deadline).await?;
-        } else if let Role::Master { .. } = role {
+        let refuses_writes = is_fenced || unmet.is_some();
+        if !refuses_writes && matches!(role, Role::Master { .. }) {
             return Err(Failure::retryable("it is master already").into());
+        }
+        let epoch = epoch?;
+        epoch.stored.check(context)?;
+        if refuses_writes {
+            write_block::lift(context, &mut connection, deadline).await?;
         }
         let mut notes = match unmet {
             Some(required) => min_replicas::suspend(context, &mut connection, required, deadline).await?,
             None => String::new(),
         };
-        notes +=
-            &epoch::run_guarded(context, &mut connection, &[promote_command()], WriteOrder::After, deadline).await?;
+        notes += &epoch.run(context, &mut connection, &[promote_command()], WriteOrder::After, deadline).await?;
         if self.params.rewrite_config {
             notes += &write_block::rewrite_config(context, &mut connection, deadline).await;
         }
