@@ -137,6 +137,11 @@ impl Budget {
         Priority::Reserved
     }
 
+    /// True if calls are queued for more than a second.
+    pub(super) fn is_backed_up(&self) -> bool {
+        self.calls.waiting() > self.rate as usize
+    }
+
     /// Returns the time between two calls at the full rate.
     pub(super) fn period(&self) -> Duration {
         Duration::from_secs(1) / self.rate

@@ -56,6 +56,11 @@ impl<C: Clock> PriorityLimiter<C> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns the number of callers that wait.
+    pub(super) fn waiting(&self) -> usize {
+        self.lock().entries.len()
+    }
+
     /// Waits until this caller is first in the queue and the rate limit allows a call.
     pub(super) async fn acquire(&self, priority: Priority) {
         let turn = Arc::new(Notify::new());

@@ -38,6 +38,8 @@ const MAX_GATHER: Duration = Duration::from_millis(400);
 /// After a call for this many keys, the reader leaves the time of a few calls to others.
 const CROWD: usize = 4;
 const PAUSE_IN_CALLS: u32 = 3;
+/// The same while other calls are queued.
+const BACKLOG_PAUSE_IN_CALLS: u32 = 9;
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// The time for which keys are read one by one after a call for several was refused.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(300);
@@ -219,13 +221,30 @@ impl<V: Clone + Send + Sync + 'static> Reader<V> {
             if count > 1 {
                 let _finished_or_slow = timeout(SLOW_CALL, call).await;
             }
-            // Hundreds of steps would ask without a break, and leave nothing of the limit to other operations.
-            if count >= CROWD && granted <= Priority::Probe {
-                pause += self.budget.period() * PAUSE_IN_CALLS;
+            if granted <= Priority::Probe {
+                pause += self.budget.period() * self.calls_to_leave(count);
             }
             if !pause.is_zero() && !lock(&self.state).queue.has_leftovers() {
                 sleep(std::mem::take(&mut pause).min(MAX_PAUSE)).await;
             }
+        }
+    }
+
+    /// Returns the number of calls that the reader leaves to others after one for `count` keys. Hundreds of steps would
+    /// otherwise ask without a break, and leave nothing of the limit to other operations.
+    ///
+    /// Behind a backlog of changes, the most urgent step comes back alone after each of its own, and would take a call for
+    /// each read. A longer pause lets others join it, and the changes use that time. It would only delay keys that
+    /// cannot share a call.
+    fn calls_to_leave(&self, count: usize) -> u32 {
+        let state = lock(&self.state);
+        let can_share = state.smallest_batch(self.batching).is_some() || state.queue.len() == 0;
+        if can_share && self.budget.is_backed_up() {
+            BACKLOG_PAUSE_IN_CALLS
+        } else if count >= CROWD {
+            PAUSE_IN_CALLS
+        } else {
+            0
         }
     }
 

@@ -145,3 +145,19 @@ async fn probe_waits_for_an_api_that_has_answered_slowly() {
     assert_eq!(get("first", LONG).await.ok(), Some(7));
     assert_eq!(get("second", SLOW_CALL).await.ok(), Some(7));
 }
+
+/// Each step alternates a read and a change, and the limit serves the steps in the order of their urgency.
+#[tokio::test]
+async fn steps_behind_a_backlog_of_changes_share_their_reads() {
+    const STEPS: usize = 60;
+    let rig = &Rig::new(20);
+    let step = async |number: usize| {
+        let demand = Demand::Run(Urgency { severity: number, ..Urgency::default() });
+        for _ in 0..2 {
+            demand.scope(rig.reader.budget.wait(Instant::now() + LONG)).await.expect("room for a change");
+            rig.get(demand, number, LONG).await.expect("an answer");
+        }
+    };
+    join_all((0..STEPS).map(step)).await;
+    assert!(rig.calls().len() < STEPS * 2 / 3, "{:?}", rig.calls());
+}
