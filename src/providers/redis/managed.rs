@@ -53,7 +53,16 @@ async fn check_unmanaged(
     clients: &Clients,
     deadline: Instant,
 ) -> Result<(), Failure> {
-    let info: String = match query(&mut connection, &cmd("INFO"), deadline).await {
+    let (mut shared, info) = (connection.clone(), cmd("INFO"));
+    let count = cmd("PUBSUB").arg("NUMSUB").arg(HELLO_CHANNEL).to_owned();
+    let subscribers = async {
+        if replacement.is_none() {
+            return Ok(0);
+        }
+        query::<(String, u64)>(&mut shared, &count, deadline).await.map(|(_, subscribers)| subscribers)
+    };
+    let (info, subscribers) = tokio::join!(query::<String>(&mut connection, &info, deadline), subscribers);
+    let info = match info {
         // The action reports the permissions that it lacks.
         Err(failure) if matches!(failure.kind, FailureKind::Denied | FailureKind::Refused) => return Ok(()),
         reply => reply?,
@@ -62,8 +71,8 @@ async fn check_unmanaged(
     let Some(replacement) = replacement else { return Ok(()) };
     let mut sentinels = 0;
     if info_field(&info, "pubsub_channels").is_some_and(|count| count != "0") {
-        match query::<(String, u64)>(&mut connection, cmd("PUBSUB").arg("NUMSUB").arg(HELLO_CHANNEL), deadline).await {
-            Ok((_, subscribers)) => sentinels = subscribers,
+        match subscribers {
+            Ok(subscribers) => sentinels = subscribers,
             Err(failure) if failure.kind == FailureKind::Denied => {
                 let reason = "cannot tell whether Sentinel manages the server and would undo this; grant the user \
                               `+pubsub|numsub`";

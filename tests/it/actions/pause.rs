@@ -116,6 +116,9 @@ async fn redis_pauses_for_at_most_six_round_trips() -> Result<()> {
     let replica = Redis::primary(RedisOptions::default()).await?;
     replica.call::<()>(&["REPLICAOF", "127.0.0.1", &master.port().to_string()]).await?;
     replica.wait_online().await?;
+    // As the daemon's probes do. With any channel, the promotion must look for sentinels.
+    let mut subscriber = redis::Client::open(replica.url())?.get_async_pubsub().await?;
+    subscriber.subscribe("news").await?;
     let urls = [daemon.reach(&master.url()).await?, daemon.reach(&replica.url()).await?];
     let count = daemon.switch_over(steps("redis", "master", urls), Some("1000000"), "REPLICAOF").await?;
     assert!(count <= 6, "{count}");
