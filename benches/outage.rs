@@ -12,6 +12,7 @@ use rustix::process::Signal;
 
 use crate::support::harness;
 use crate::support::stats::{ResultsTable, Series, format_goal, format_ms};
+use crate::support::steps::print_last_run;
 use fleet::eventually;
 use fleet::servers::patroni::{Cluster, Version};
 use fleet::servers::postgres::query;
@@ -53,11 +54,13 @@ pub async fn bench(rounds: usize) -> Result<()> {
         let mut testbed = Testbed::start(harness::binary(), database).await?;
         for _ in 0..rounds {
             ours.record(&testbed.time_outage(fault).await?, last_check);
+            print_last_run(&testbed, "shop-failover").await?;
         }
         testbed.set_distance(DISTANCE).await?;
         let mut far = Times::default();
         for _ in 0..rounds {
             far.record(&testbed.time_outage(fault).await?, last_check);
+            print_last_run(&testbed, "shop-failover").await?;
         }
         drop(testbed);
         for _ in 0..rounds.min(PATRONI_ROUNDS) {

@@ -12,13 +12,13 @@ use anyhow::{Context, Result, ensure};
 use failoverd::api::client::Client;
 use k8s_openapi::api::apps::v1::Deployment;
 use kernel::model::{Health, RunResult};
-use kernel::report::view::{RunView, StepView};
 use serde_json::json;
 use tempfile::TempDir;
 
 use crate::support::endpoint::Endpoint;
 use crate::support::harness::binary;
 use crate::support::stats::{ResultsTable, Series, format_goal, format_ms, format_ratio, now_micros};
+use crate::support::steps::{format_steps, print_timing};
 use fleet::child::{Proc, command};
 use fleet::kube::{BACKUP_CONTEXT, Kube};
 use fleet::process::Failoverd;
@@ -301,22 +301,6 @@ fn path_with_aws() -> Result<std::ffi::OsString> {
     let inherited_path = std::env::var_os("PATH").unwrap_or_default();
     let dirs = venv.parent().map(Into::into).into_iter().chain(std::env::split_paths(&inherited_path));
     Ok(std::env::join_paths(dirs)?)
-}
-
-/// Prints a timing breakdown if `FAILOVERD_BENCH_STEPS` is set.
-fn print_timing(description: impl FnOnce() -> String) {
-    if std::env::var_os("FAILOVERD_BENCH_STEPS").is_some() {
-        println!("{}", description());
-    }
-}
-
-fn format_steps(run: &RunView) -> String {
-    let line = |step: &StepView| {
-        let ended = step.ended.map_or(f64::NAN, |ended| ended.since(run.started).as_secs_f64());
-        let elapsed = step.took.unwrap_or_default().get().as_secs_f64();
-        format!("failoverd: {} took {elapsed:.3} s, by {ended:.3} s", step.name)
-    };
-    run.steps.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
 fn millis(duration: Duration) -> f64 {

@@ -12,7 +12,9 @@ use serde_json::json;
 
 use crate::support::harness;
 use crate::support::stats::{ResultsTable, Series, format_goal, format_ms};
+use crate::support::steps::print_last_run;
 use fleet::child::{command, run};
+use fleet::inject::line::Line;
 use fleet::servers::mysql::Product;
 use fleet::servers::patroni::{Cluster, Member, Version};
 use fleet::servers::postgres::query;
@@ -67,7 +69,10 @@ pub async fn bench(rounds: usize) -> Result<()> {
             }
         }
     }
-    add_row("postgres: reference: Patroni".into(), 0, &switch_by_patroni(rounds.min(PATRONI_ROUNDS)).await?);
+    for distance in DISTANCES {
+        let pauses = switch_by_patroni(rounds.min(PATRONI_ROUNDS), Duration::from_millis(distance)).await?;
+        add_row("postgres: reference: Patroni".into(), distance, &pauses);
+    }
     table.print(&goals);
     Ok(())
 }
@@ -80,6 +85,7 @@ async fn switch_by_daemon(name: &str, rounds: usize) -> Result<Vec<Series>> {
         let mut pauses = Series::default();
         for _ in 0..rounds {
             pauses.push(testbed.switch_over().await?.as_secs_f64() * 1000.0);
+            print_last_run(&testbed, "shop-switchover").await?;
         }
         all.push(pauses);
     }
@@ -113,9 +119,13 @@ async fn switch_by_script(name: &str, round_trip: Duration) -> Result<Duration> 
     Ok(longest_pause(&acks, started))
 }
 
-/// Sends the request of `patronictl switchover` to a cluster of two members, and returns the pauses.
-async fn switch_by_patroni(rounds: usize) -> Result<Series> {
+/// Sends the request of `patronictl switchover` to a cluster of two members, and returns the pauses. The distance is
+/// between the members. Each has etcd beside it, which no real cluster could offer.
+async fn switch_by_patroni(rounds: usize, round_trip: Duration) -> Result<Series> {
     let (cluster, mut pauses) = (Cluster::start("member", Version::Three, None).await?, Series::default());
+    for proxy in cluster.members.iter().flat_map(|member| [&member.entry, &member.api_entry]) {
+        proxy.set_line(Line { round_trip, counter: None });
+    }
     query(&cluster.leader().await?.url(), "CREATE TABLE writes (id bigint PRIMARY KEY)").await?;
     let writers = Writers::start(writers::postgres, cluster.members.iter().map(Member::url).collect(), 0);
     let wait_for_writes = async || {

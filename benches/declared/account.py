@@ -129,6 +129,7 @@ class Account(ThreadingHTTPServer):
         self.in_sync_at: dict[str, float] = {}
         self.lost: str | None = None
         self.calls: Counter[str] = Counter()
+        self.actions: Counter[str] = Counter()
         self.lock = threading.Lock()
         self.instances: dict[str, Instance] = {}
         self.groups: dict[tuple[str, str], Group] = {}
@@ -253,6 +254,7 @@ class Account(ThreadingHTTPServer):
             return self.route53(query, body.decode()).encode()
         form = dict(parse_qsl(body.decode(), keep_blank_values=True))
         action = form["Action"]
+        self.actions[f"{action} in {region}"] += 1
         if service == "ec2":
             result = xml(securityGroupInfo=xml(item=xml(groupId="sg-fence", vpcId="vpc-1")))
         else:

@@ -17,22 +17,38 @@ from rig import Rig
 
 # A page about a return waits this long for further services.
 LAST_PAGE_SECONDS = 15
+QUIET_SECONDS = 10
 
 
 def wait_for_all(args: argparse.Namespace, state: str, count: Callable[[], int], pause: float = 0.5) -> float:
-    """Returns the seconds until all services are in this state."""
+    return wait_for(args.services, args, state, count, pause)
+
+
+def wait_for(wanted: int, args: argparse.Namespace, state: str, count: Callable[[], int], pause: float = 0.5) -> float:
+    """Returns the seconds until so many services are in this state."""
     started = time.monotonic()
-    while (reached := count()) < args.services:
+    while (reached := count()) < wanted:
         if time.monotonic() - started > args.timeout:
             sys.exit(f"after {args.timeout} s, {reached} of {args.services} services are {state}")
         time.sleep(pause)
     return round(time.monotonic() - started, 1)
 
 
+def wait_for_first_round(args: argparse.Namespace, rig: Rig) -> None:
+    """Waits until the first round of readiness checks is over. Only those call IAM."""
+    calls, deadline = -1, time.monotonic() + args.timeout
+    while calls < (calls := rig.account.calls["iam"]) and time.monotonic() < deadline:
+        time.sleep(QUIET_SECONDS)
+
+
 def measure(args: argparse.Namespace, rig: Rig, result: dict[str, object]) -> None:
     settings = 'confirm_for = "2s"\n[policy]\nstartup_grace = "2s"' if args.quick else ""
     rig.start(args.services, not args.stateless, args.members, settings)
     result["protected_seconds"] = wait_for_all(args, "protected", rig.protected, pause=1 + args.services / 300)
+
+    if args.idle > QUIET_SECONDS:
+        wait_for_first_round(args, rig)
+        result["start_cpu_seconds"] = round(rig.cpu_seconds(), 1)
 
     rig.account.calls.clear()
     before = rig.cpu_seconds()
@@ -49,8 +65,12 @@ def measure(args: argparse.Namespace, rig: Rig, result: dict[str, object]) -> No
 
     if not args.stateless:
         time.sleep(LAST_PAGE_SECONDS)
+        rig.account.actions.clear()
         rig.set_lost(False)
-        result["rejoined_seconds"] = wait_for_all(args, "rejoined", rig.account.rejoined)
+        first = wait_for(1, args, "rejoined", rig.account.rejoined)
+        result["first_rejoined_seconds"] = first
+        result["rejoined_seconds"] = first + wait_for_all(args, "rejoined", rig.account.rejoined)
+        result["return_calls"] = dict(rig.account.actions.most_common())
         time.sleep(LAST_PAGE_SECONDS)
     result["peak_mebibytes"] = rig.peak_mebibytes()
 

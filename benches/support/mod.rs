@@ -5,4 +5,5 @@ pub mod harness;
 pub mod memory;
 pub mod reference;
 pub mod stats;
+pub mod steps;
 pub mod target;
