@@ -43,7 +43,7 @@ pub async fn bench(rounds: usize) -> Result<()> {
     let mut add_row = |what: String, distance: u64, series: &Series| {
         table.add_row(&[what, format!("{distance} ms"), format_ms(series.median()), format_ms(series.quantile(1.0))]);
     };
-    for name in ["postgres", "mariadb", "redis"] {
+    for name in ["postgres", "mariadb", "redis"].into_iter().filter(|name| is_selected(name)) {
         let ours = switch_by_daemon(name, rounds).await?;
         for (distance, pauses) in DISTANCES.into_iter().zip(&ours) {
             add_row(format!("{name}: failoverd switchover"), distance, pauses);
@@ -69,12 +69,17 @@ pub async fn bench(rounds: usize) -> Result<()> {
             }
         }
     }
-    for distance in DISTANCES {
+    for distance in DISTANCES.into_iter().filter(|_| is_selected("patroni")) {
         let pauses = switch_by_patroni(rounds.min(PATRONI_ROUNDS), Duration::from_millis(distance)).await?;
         add_row("postgres: reference: Patroni".into(), distance, &pauses);
     }
     table.print(&goals);
     Ok(())
+}
+
+/// True unless `FAILOVERD_BENCH_DATABASE` names another.
+fn is_selected(database: &str) -> bool {
+    std::env::var_os("FAILOVERD_BENCH_DATABASE").is_none_or(|only| only == database)
 }
 
 /// Returns the pauses at each of the [`DISTANCES`].
