@@ -31,7 +31,10 @@ pub(super) fn check(player: &Player<'_>, memory: &Memory, page: &Page, read_comm
         // The page may say what has to be done first, or was sent before any probe could show the last event.
         let has_changed = copy.trace().entries.len() > player.trace().entries.len();
         let is_overtaken = page.at <= memory.last_event + first.limits.first_failure;
-        return if has_changed || is_overtaken || !first.can_act() {
+        // The last region that could serve has failed, and the page was sent before the verdict on that.
+        let is_futile = page.at <= memory.last_event + first.limits.noticed
+            && scenes.iter().all(|scene| !scene.is_served() && scene.safe_choice().is_none());
+        return if has_changed || is_overtaken || is_futile || !first.can_act() {
             None
         } else {
             found(first, Breach::AdviceRefused, format!("which is refused: {refusal}"))

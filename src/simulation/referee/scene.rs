@@ -302,7 +302,12 @@ impl<'s> Scene<'s> {
     pub(super) fn has_hidden_fault(self) -> bool {
         let is_hidden = |scene: Self, region: usize| {
             let application = &scene.service.applications[region];
-            let is_unwatched = !application.is_started() || application.health.is_none();
+            // With neither a size nor a name of the database to explain it, the owner has said that the check fails there.
+            let is_down_by_design = !application.is_warm
+                && application.processes.is_empty()
+                && scene.service.databases.iter().all(|database| database.record.is_none())
+                && scene.primary() != Some(region);
+            let is_unwatched = !application.is_started() || application.health.is_none() || is_down_by_design;
             let is_unfit =
                 !scene.world.is_fit(scene.service, region) && !scene.world.network.is_lost(scene.name(region).as_str());
             (is_unwatched && is_unfit)

@@ -198,3 +198,29 @@ fn what_if_finds_gaps_and_needless_moves() {
         }
     }
 }
+
+/// The rest of a runbook, in `conf.d`, repairs faults with plans that change nothing in the simulated world.
+#[test]
+fn files_to_start_from_have_no_gap_and_no_wrong_history() {
+    let mut searched = 0;
+    for entry in std::fs::read_dir(path("config/examples")).unwrap().map(|entry| entry.unwrap().path()) {
+        let config = if entry.is_dir() { entry.join("failoverd.toml") } else { entry };
+        let name = config.to_string_lossy();
+        if !name.ends_with(".toml") || name.ends_with(SUFFIX) {
+            continue;
+        }
+        let alone = tempfile::tempdir().unwrap();
+        std::fs::copy(&config, alone.path().join("failoverd.toml")).unwrap();
+        let model = model(&alone.path().join("failoverd.toml"));
+        let Some(search) = super::random::Search::new(&model, read_command) else { continue };
+        searched += 1;
+        for case in what_if(&model) {
+            assert!(case.findings.iter().all(|own| own.judgement == Judgement::Covered), "{name}: {}", case.name);
+        }
+        for seed in 1..=env_number("SIM_HISTORIES").unwrap_or(1) {
+            let wrong = search.play(seed).unwrap();
+            assert!(wrong.is_none(), "`failoverd test --random 1 --seed {seed}` finds a fault in {name}");
+        }
+    }
+    assert!(searched >= 9, "{searched}");
+}

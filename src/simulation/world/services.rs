@@ -85,7 +85,7 @@ pub(in crate::simulation) struct Application {
     pub(in crate::simulation) region: RegionName,
     pub(in crate::simulation) health: Option<ProbeName>,
     /// True if the configuration says that the health check passes whatever becomes of the active region.
-    pub(super) is_warm: bool,
+    pub(in crate::simulation) is_warm: bool,
     pub(in crate::simulation) processes: Vec<Process>,
     pub(in crate::simulation) is_broken: bool,
     /// True if it is broken in such a way that its processes show as stopped.
