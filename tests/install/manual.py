@@ -106,7 +106,7 @@ def pattern(shown: str) -> str:
     A time of day has a date in front of it if it is not today, as happens around midnight.
     """
     parts = [re.escape(" ".join(part.split())) for part in shown.split("…")]
-    number = r"\d[\d.]*(\\ min\\ \d+\\ s\b|\\ (ms|s|min)\b)?"
+    number = r"\d+(?:\\\.\d+)*(\\ min\\ \d+\\ s\b|\\ (ms|s|min)\b)?"
     any_number = r"(\\d+ [A-Z][a-z]{2} (?=\\d\\d:))?\\d[\\d.]*( min \\d+ s| ms| s| min)?"
     return ".*".join(re.sub(number, any_number, part) for part in parts)
 
@@ -151,14 +151,17 @@ class Terminal:
         assert has_failed == fails and is_as_shown, f"$ {command}\n{output}exit code {status}The page shows:\n{shown}"
         return output
 
-    def follow(self, block: str, fails: bool = False) -> None:
-        """Runs the commands of a block, and compares their output with the block's. With `fails`, each must fail."""
+    def follow(self, block: str, fails: bool = False, pasted: bool = False) -> None:
+        """Runs the commands of a block, and compares their output with the block's.
+
+        With `fails`, each must fail. With `pasted`, none is repeated.
+        """
         block = block.replace("\\\n", "")
         for step in re.split(r"(?m)^\$ ", block)[1:] or block.splitlines():
             command, _, shown = step.partition("\n")
             # At a terminal, redis-cli quotes values.
             command = command.replace("redis-cli ", "redis-cli --no-raw ")
-            if REPEATABLE.match(command):
+            if REPEATABLE.match(command) and not pasted:
                 output = until(lambda command=command, shown=shown: self.run(command, shown, fails))
             else:
                 output = self.run(command, shown, fails)
@@ -364,7 +367,7 @@ def postgresql_agent(terminal: Terminal) -> None:
 
 def getting_started(terminal: Terminal) -> None:
     for block in blocks("getting-started", "sh", "console"):
-        terminal.follow(block)
+        terminal.follow(block, pasted=True)
     written = (terminal.home / "tutorial/failoverd.toml").read_text()
     has(written, *blocks("getting-started", "toml")[0].splitlines())
 
