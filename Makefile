@@ -3,14 +3,14 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help build test test-long test-offline test-demo test-simulator build-tests check-long-requirements nightly advisories lint sim cases rustdoc servers histories mutants faults chaos fuzz packages from-source demo screenshots bench bench-detect bench-runtime bench-cost clean
+.PHONY: help build test test-long test-offline test-demo test-simulator build-tests check-long-requirements nightly advisories lint sim cases rustdoc servers histories mutants faults chaos fuzz packages from-source upgrade demo screenshots bench bench-detect bench-runtime bench-cost clean
 export PATH := $(PATH):$(HOME)/.cargo/bin
 
 # `make test` builds just what `cargo test` builds. The long suites need an optimized kernel, and get a build of our own
 # crates for themselves, which clippy compiles and lints. `cargo clippy` and `cargo doc` would check every dependency once
 # more. CI sets LONG_BUILD for `make test` too.
 CARGO_FLAGS := --locked
-ifneq ($(LONG_BUILD)$(filter test-long servers faults cases rustdoc histories,$(MAKECMDGOALS)),)
+ifneq ($(LONG_BUILD)$(filter test-long servers faults cases rustdoc histories upgrade,$(MAKECMDGOALS)),)
 export LONG_BUILD := 1
 # `deny` in CI, whose compiler is fixed. A newer one has new warnings, which must not stop anybody else.
 export WARNINGS ?= warn
@@ -163,6 +163,11 @@ packages: ## The Debian package, the archive, the image and the chart, in target
 from-source: ## For a release: `cargo install` of the crates, and from git: does each give a binary that fails over?
 	@tests/fleet/install.sh packages
 	@tests/packages.sh
+
+upgrade: check-long-requirements ## For a release: upgrades the binary of the last one under writes, alone and in a cluster (as root)
+	@tests/fleet/install.sh long
+	@tests/install/build_last_release.sh $(TARGET)/last-release/failoverd
+	@$(UMASK); FAILOVERD_LAST_RELEASE=$(abspath $(TARGET))/last-release/failoverd $(NEXTEST) --run-ignored all last_release_is_upgraded
 
 demo: ## A regional outage and its failover, on real servers, in a minute; SERVICES=12: with so many more services
 	@SERVICES=$(SERVICES) exec tests/demo/run.sh

@@ -13,6 +13,12 @@ use std::path::{Path, PathBuf};
 
 const IGNORE_ATTRIBUTE: &str = "#[ignore = \"make faults\"]";
 
+/// Returns the binary of the last release.
+fn last_release() -> anyhow::Result<PathBuf> {
+    let binary = std::env::var_os("FAILOVERD_LAST_RELEASE").map(PathBuf::from);
+    binary.ok_or_else(|| anyhow::anyhow!("FAILOVERD_LAST_RELEASE is not set: `make upgrade` builds that binary"))
+}
+
 fn tests_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests")
 }

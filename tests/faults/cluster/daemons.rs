@@ -38,6 +38,8 @@ rise = 1
 /// The daemons, their etcd cluster, and the regions that they protect.
 pub struct DaemonCluster {
     pub members: [Option<Daemon>; 3],
+    /// The program of each member, from its next start on.
+    pub binaries: [PathBuf; 3],
     pub regions: Regions,
     pub etcd: Etcd,
     /// The authority of the certificates with which the members fetch each other's votes.
@@ -86,6 +88,7 @@ impl DaemonCluster {
         let (members, env) = ([None, None, None], Vec::new());
         let mut this = Self {
             members,
+            binaries: [BINARY; 3].map(PathBuf::from),
             regions,
             etcd,
             certificates,
@@ -180,8 +183,10 @@ impl DaemonCluster {
         let member_file = |kind: &str| dir.join(format!("{}.{kind}", MEMBER_NAMES[index])).display().to_string();
         let etcd_proxies: Vec<String> = self.etcd_proxies[index].iter().map(|proxy| proxy.addr().to_string()).collect();
         let program = match self.netns.as_ref().map(|netns| netns.command_prefix(index)) {
-            None => Failoverd::new(BINARY),
-            Some(prefix) => Failoverd::new("nsenter").args(prefix.expect("it is one of them")).arg(BINARY),
+            None => Failoverd::new(&self.binaries[index]),
+            Some(prefix) => {
+                Failoverd::new("nsenter").args(prefix.expect("it is one of them")).arg(&self.binaries[index])
+            }
         };
         let env = self.env.iter().filter(|(owner, ..)| owner.is_none_or(|owner| owner == index));
         program

@@ -14,6 +14,7 @@ mod region;
 mod standalone;
 mod store;
 mod takeover;
+mod upgrade;
 
 use std::time::Duration;
 

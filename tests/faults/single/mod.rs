@@ -8,6 +8,7 @@ mod kubernetes;
 mod notifications;
 mod own_failover;
 mod readme_service;
+mod upgrade;
 
 use anyhow::{Context, Result, ensure};
 use kernel::event::Command;

@@ -80,6 +80,11 @@ pub trait Database {
     /// Starts the processes of a killed region, like a reboot.
     async fn restart(&mut self, region: usize) -> Result<()>;
 
+    /// Stops and starts the agent of a region, as an upgrade does.
+    async fn restart_agent(&mut self, _region: usize) -> Result<()> {
+        anyhow::bail!("this database has no agents")
+    }
+
     /// Sends `STOP` or `CONT` to every process of a region.
     async fn signal(&mut self, region: usize, signal: Signal) -> Result<()>;
 

@@ -111,6 +111,11 @@ impl Database for PostgresPair {
         machine.start_agent().await
     }
 
+    async fn restart_agent(&mut self, region: usize) -> Result<()> {
+        self.machines[region].stop_agent().await?;
+        self.machines[region].start_agent().await
+    }
+
     async fn signal(&mut self, region: usize, signal: Signal) -> Result<()> {
         self.machines[region].signal(signal)
     }
