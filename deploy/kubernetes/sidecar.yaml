@@ -102,7 +102,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: failoverd
-          image: registry.example/failoverd:0.4.0
+          image: registry.example/failoverd:0.5.0
           args: [run, --config, /etc/failoverd/failoverd.toml]
           env:
             - name: AWS_REGION

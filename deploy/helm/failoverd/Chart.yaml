@@ -1,5 +1,5 @@
 apiVersion: v2
 name: failoverd
 description: Watches a primary region and carries out the disaster-recovery plan. Install it outside of that region.
-version: 0.4.0
-appVersion: 0.4.0
+version: 0.5.0
+appVersion: 0.5.0
