@@ -17,6 +17,8 @@ async fn last_release_is_upgraded_with_its_agents() -> Result<()> {
     let installed = folder.path().join("failoverd");
     symlink(last_release()?, &installed)?;
     let mut testbed = Testbed::start(&installed, Box::new(PostgresPair::start(&installed).await?)).await?;
+    // A loss so soon after the start could come before the agent has heard of the daemon, and guarded its primary.
+    testbed.switch_over().await?;
     testbed.lose_active_region(Fault::Kill, drop).await?;
     let earlier_runs = testbed.daemon.client.runs().await?;
 
