@@ -128,6 +128,11 @@ pub(crate) fn termination_query() -> String {
     )
 }
 
+async fn end_older_sessions(context: &ActionContext, session: &Session, deadline: Instant) -> ActionResult<()> {
+    let guard = epoch::check(context, session, deadline).await?;
+    guard.call_guarded(context, session, &termination_query(), deadline).await.map(drop)
+}
+
 impl Fence {
     pub(crate) fn new(params: PostgresFence) -> Self {
         Self { params }
@@ -328,6 +333,11 @@ impl TryAction for Fence {
         }
         let state = state?;
         if !state.is_fenced() {
+            if state.read_only {
+                // A session that was still logging in when the others were ended was not listed yet, and any later reload
+                // makes all sessions older. Neither would end by itself.
+                let _needs_permit = end_older_sessions(context, &session, deadline).await;
+            }
             return Ok(Verified::NotYet { evidence: state.describe() });
         }
         let evidence = format!("a write was refused: {}; {}", rejection?, state.describe());

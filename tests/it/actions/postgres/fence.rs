@@ -109,6 +109,21 @@ async fn partial_fence_after_crash_is_detected() -> Result<()> {
     Ok(())
 }
 
+/// The second reload stands for a login that was under way at the first.
+#[tokio::test]
+async fn session_that_the_fence_has_missed_is_ended_too() -> Result<()> {
+    let server = Postgres::primary(PgOptions::default()).await?;
+    server.sql("CREATE TABLE orders (id int)").await?;
+    let (_file, step) = postgres_action("fence", &server.url(), json!({}))?;
+    step.run().await?;
+    let writable = format!("{}&options=-c%20default_transaction_read_only%3Doff", server.url());
+    let mut client = start_open_transaction(&server, &writable).await?;
+    psql(&server.url(), "SELECT pg_reload_conf()")?;
+    eventually(WAIT_TIMEOUT, "the reload", async || expect_not_done(step.observe().await).map(drop)).await?;
+    step.verify().await?;
+    client.wait_exit(WAIT_TIMEOUT).await.map(drop)
+}
+
 #[tokio::test]
 async fn unverifiable_fence_is_never_reported_done() -> Result<()> {
     let server = Postgres::primary(PgOptions::default()).await?;
