@@ -2,6 +2,7 @@
 //! that loss (S18). The plan still waits for its health before it moves traffic.
 
 use crate::decide::context::Inputs;
+use crate::decide::placement::observe::servers::Observed;
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::detect::detector::Detector;
 use crate::model::{Health, MonoTime, Now, ProbeName, ScenarioSettings};
@@ -31,19 +32,21 @@ pub(crate) fn fails_for_lost_primary(
     let mut primaries = scenario.replication.iter().filter_map(|pair| inputs.monitor.detector(pair.primary.as_ref()?));
     primaries.any(has_failed_with)
         && (application.fails_with_answer() || standby_needs_writer(inputs.settings, scenario))
-        && !does_other_standby_pass(inputs, scenario, failing_since + fall_budget(&application.settings))
+        && !does_other_standby_pass(inputs, now, scenario, failing_since + fall_budget(&application.settings))
 }
 
 /// True if the check of another standby has passed after this time. It lacks the same primary, so the check does not
 /// need that, and a standby that fails has a fault of its own.
 ///
-/// A region that has yet to rejoin is no evidence against a true standby, since its database does not follow that primary.
-fn does_other_standby_pass(inputs: Inputs<'_>, scenario: &ScenarioSettings, after: MonoTime) -> bool {
+/// A region with a primary of its own, as after a test, is no evidence: its application has what the others lack. Nor is
+/// one that has yet to rejoin evidence against a true standby, since its database does not follow the lost primary.
+fn does_other_standby_pass(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, after: MonoTime) -> bool {
     let directions = active_directions(inputs.settings, inputs, &scenario.service);
     let is_own = |direction: &&Direction<'_>| direction.scenario.name == scenario.name;
     let follows = |direction: &Direction<'_>| direction.pending(inputs.ledger).is_none();
     let is_true_standby = directions.iter().find(is_own).is_some_and(follows);
     let others = directions.iter().filter(|other| !is_own(other) && (follows(other) || !is_true_standby));
+    let others = others.filter(|other| !Observed::new(inputs, now, **other).target().takes_writes());
     let probes = others.flat_map(|other| application_probes(inputs.settings, other.scenario));
     let mut detectors = probes.filter_map(|probe| inputs.monitor.detector(probe));
     detectors.any(|other| other.health() == Some(Health::Up) && other.last_up > Some(after))
