@@ -22,6 +22,16 @@ pub(crate) fn remove_steps(plan: &mut Plan, is_removed: impl Fn(&Step) -> bool) 
     }
 }
 
+/// Lets a step start at once, and the promotions wait for it.
+pub(crate) fn move_before_promotions(plan: &mut Plan, name: &StepName) {
+    let Some(step) = plan.step(name).cloned() else { return };
+    remove_steps(plan, |other| other.name == *name);
+    for promotion in plan.steps.iter_mut().filter(|other| effect(other) == Some(EffectKind::Promote)) {
+        promotion.after.push(name.clone());
+    }
+    plan.steps.insert(0, Step { after: Vec::new(), ..step });
+}
+
 /// Returns the changes of traffic that no other follows. In a gradual return, they give the full share.
 pub(crate) fn final_routes(plan: &Plan) -> Vec<&Step> {
     let routes = || plan.steps.iter().filter(|step| effect(step) == Some(EffectKind::Route));

@@ -8,7 +8,7 @@ use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{
     Adjustment, Applied, EffectKind, Hold, IncidentId, JournalEntry, Objectives, Plan, PolicyDecision, ProbeName,
-    Purpose, Requester, RunId, RunKind, RunResult, ScenarioName, ServiceName, StepEnd, WallTime, Work,
+    Purpose, Requester, RunId, RunKind, RunResult, ScenarioName, ServiceName, StepEnd, StepName, WallTime, Work,
 };
 use crate::plan::moves::{effect, includes_moves, is_move, moves};
 
@@ -149,6 +149,13 @@ impl RunLedger {
         self.steps_with(EffectKind::Route).filter(|step| !drains.contains(&self.plan.steps[*step].name)).any(|step| {
             self.is_done(step) || matches!(self.steps[step].state, StepState::Applied(Applied::Accepted { .. }))
         })
+    }
+
+    /// Returns the changes of the traffic that the router has accepted, and has yet to serve.
+    pub(crate) fn routes_under_way(&self) -> impl Iterator<Item = &StepName> {
+        let is_accepted =
+            |step: &StepIndex| matches!(self.steps[*step].state, StepState::Applied(Applied::Accepted { .. }));
+        self.steps_with(EffectKind::Route).filter(is_accepted).map(|step| &self.plan.steps[step].name)
     }
 
     /// True if an operator has skipped a change of the traffic. Nothing but a probe then shows where the clients are.

@@ -17,7 +17,7 @@ use crate::model::{
     Work,
 };
 use crate::plan::application::scales_beside_promotion;
-use crate::plan::edit::remove_steps;
+use crate::plan::edit::{move_before_promotions, remove_steps};
 use crate::plan::moves::effect;
 use crate::plan::parts::Process;
 use crate::plan::router_check::insert_router_checks;
@@ -72,6 +72,11 @@ impl Reinstatement {
             // The active region has never shrunk.
             _ => growth.contains(&step.name) || step.terms.adjustment().is_some(),
         });
+        // A name that is on its way to a region which cannot be fenced takes the clients there for a while, whatever
+        // follows. They would find that region without what they had written here, so the name is called back first.
+        if let Some(run) = begun_move(inputs, direction).filter(|_| !observed.target().answers()) {
+            run.routes_under_way().for_each(|route| move_before_promotions(&mut plan, route));
+        }
         plan.name = PlanName::new(format!("{}@reinstate", plan.name));
         plan.point_of_no_return = None;
         let scenario =
