@@ -23,7 +23,8 @@ const MAX_SILENCE: Duration = Duration::from_mins(10);
 /// The time for which its provider may report it as stalled.
 const MAX_STALL: Duration = Duration::from_secs(30);
 
-/// Pages at most once per run for an RTO at risk, and once for a missed RTO.
+/// Pages at most once per run for an RTO at risk, and once for a missed RTO. From then on, it pages whenever a run that
+/// has got going again stalls anew: that is another fault, and nothing else would report it before the step's timeout.
 pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) {
     driver.overdue.wake = None;
     let Some(run) = cx.journal.ledger().runs.get(&driver.run) else { return };
@@ -44,7 +45,11 @@ pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driv
     let time_left = has_rto.then(|| (run.outage_start + run.rto.get()).since(now.wall));
     let due = time_left.filter(|time_left| !time_left.is_zero()).map(|time_left| now.mono + time_left);
     let has_passed = std::mem::replace(&mut driver.overdue.is_ahead, due.is_some()) && due.is_none();
-    let slowest = if driver.overdue.has_warned { None } else { first_overrun(cx.inputs(), run, driver) };
+    let slowest = first_overrun(cx.inputs(), run, driver);
+    if due.is_none() && slowest.is_some_and(|(at, _)| now.mono < at) {
+        driver.overdue.has_warned = false;
+    }
+    let slowest = slowest.filter(|_| !driver.overdue.has_warned);
     let overrun = if cx.is_suspended(&run.id) { None } else { slowest };
     let warn_at = overrun.map(|(at, _)| match due {
         // Warn early enough to leave an operator a quarter of the RTO.

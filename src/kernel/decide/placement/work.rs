@@ -431,6 +431,8 @@ fn is_move_stuck(member: &ServiceState, current: Move) -> bool {
             stay.is_offered() && stay.loss > Writes::WithinRpo
         }
         Some(Obstacle::Router) => is_cut_off,
+        // The run has found that fence in place, so only a person may lift it.
+        Some(Obstacle::Stuck) if member.router == Router::Fails && is_cut_off && member.has_clients(ACTIVE) => true,
         // The way back, which the last page has offered, is lost. No incident says so, since the move has left that region.
         _ if active.database == Database::Down => member.router == Router::Fails && member.outage.is_none(),
         Some(Obstacle::Stuck | Obstacle::PartMissing) => {
