@@ -234,6 +234,8 @@ for method in rewound 'new copy'; do
     [[ $method != rewound ]] || eventually has_synchronized_slot $side
     lose $side
     eventually write "$survivor" 1
+    # On a slow machine, the restart above has had an incident too.
+    : "${first_outage:=$(cli incidents | grep -o 'INC-[0-9-]*' | sort | tail -n 1)}"
     # A write that only the lost server has.
     as_postgres $side sh -c "rm $data/standby.signal; $bin/postgres --single -D $config postgres" >>setup.log 2>&1 <<<'SET synchronous_commit = local; INSERT INTO orders VALUES (-1)'
     if [[ $method != rewound ]]; then
@@ -256,8 +258,7 @@ for method in rewound 'new copy'; do
   done
 done
 
-first_incident=$(cli incidents | grep -o 'INC-[0-9-]*' | sort | sed -n 1p)
-cli report "$first_incident" >report.log
+cli report "$first_outage" >report.log
 grep -q 'Lost replication slots: search' report.log || fail "the report does not name the lost slot"
 
 lose west

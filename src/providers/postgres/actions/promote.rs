@@ -8,7 +8,7 @@ use crate::postgres::actions::verify_write;
 use crate::postgres::client::{Session, resume};
 use crate::postgres::epoch::StoredEpochs;
 use crate::postgres::manager::{RoleChange, check_unmanaged};
-use crate::postgres::replication::held::{HeldPrimary, OWN_TIMELINES, is_on_own_timeline};
+use crate::postgres::replication::held::{HELD_SETTING, HeldPrimary, OWN_TIMELINES, is_on_own_timeline};
 use crate::postgres::replication::questions::ServerCheck;
 use crate::postgres::replication::synchronous::StandbyNames;
 use crate::postgres::{PostgresPromote, alter_system, standby};
@@ -37,6 +37,8 @@ struct ServerState {
     names: StandbyNames,
     /// `None` also for a step that lifts no fence.
     held: Option<HeldPrimary>,
+    /// The value of [`HELD_SETTING`]. It is empty unless an agent has once held the server without a recovery.
+    held_setting: String,
 }
 
 const POSITIONS: &str = "SELECT format('received up to %s, replayed up to %s', \
@@ -107,7 +109,8 @@ impl Promote {
     async fn fetch_state(&self, session: &Session, deadline: Instant) -> Result<ServerState, Failure> {
         let held =
             async { if self.params.lift_fence { HeldPrimary::fetch(session, deadline).await } else { Ok(None) } };
-        let (in_recovery, unmanaged, positions, blocker, read_only, names, held) = tokio::join!(
+        let held_setting = format!("SELECT concat(current_setting('{HELD_SETTING}', true))");
+        let (in_recovery, unmanaged, positions, blocker, read_only, names, held, held_setting) = tokio::join!(
             session.is_in_recovery(deadline),
             check_unmanaged(session, RoleChange::Promote, deadline),
             session.query_value(POSITIONS, deadline),
@@ -115,6 +118,7 @@ impl Promote {
             session.query_value("SHOW default_transaction_read_only", deadline),
             StandbyNames::fetch(session, deadline),
             held,
+            session.query_value(&held_setting, deadline),
         );
         let in_recovery = in_recovery?;
         let evidence = if in_recovery {
@@ -123,7 +127,14 @@ impl Promote {
         } else {
             "not in recovery".into()
         };
-        Ok(ServerState { in_recovery, evidence, is_read_only: read_only? == "on", names: names?, held: held? })
+        Ok(ServerState {
+            in_recovery,
+            evidence,
+            is_read_only: read_only? == "on",
+            names: names?,
+            held: held?,
+            held_setting: held_setting?,
+        })
     }
 
     /// Reads the state and the epochs together, and rejects a server of another cluster.
@@ -141,7 +152,14 @@ impl Promote {
 /// True for a primary whose standbys still stream, or that has only restarted: a restart must not override the owner's
 /// choice that commits wait for a lost standby.
 fn stays_synchronous(state: &ServerState) -> bool {
-    state.names.would_commit(state.names.unfenced()) || state.held.is_some_and(|held| !held.is_fenced)
+    let has_only_restarted =
+        state.held.is_some_and(|held| !held.is_fenced) || (!state.in_recovery && state.held_setting == "on");
+    state.names.would_commit(state.names.unfenced()) || has_only_restarted
+}
+
+/// True if a hold without a recovery has ended with the owner's value in effect. A promotion would have suspended that.
+fn has_stayed_synchronous(state: &ServerState) -> bool {
+    !state.held_setting.is_empty() && state.names.suspended.is_empty() && !state.names.is_fenced()
 }
 
 impl TryAction for Promote {
@@ -239,16 +257,16 @@ impl TryAction for Promote {
         let on_own_timeline =
             async { if self.params.lift_fence { is_on_own_timeline(&session, deadline).await } else { Ok(false) } };
         let (inspected, is_on_own_timeline) = tokio::join!(self.inspect(&session, deadline), on_own_timeline);
-        let (ServerState { in_recovery, evidence, .. }, epochs) = inspected?;
-        if in_recovery {
+        let (state, epochs) = inspected?;
+        if state.in_recovery {
             // A long backlog can meet a query at any time.
             if epochs.check(context).is_ok() {
                 let _needs_permit = standby::terminate_blockers(context, &session, deadline).await;
             }
             context.keep(&self.params.url, session);
-            return Ok(Verified::NotYet { evidence });
+            return Ok(Verified::NotYet { evidence: state.evidence });
         }
-        if is_on_own_timeline? {
+        if is_on_own_timeline? || (self.params.lift_fence && has_stayed_synchronous(&state)) {
             // Its commits may wait for a standby as they did before. The probe reports that.
             session.query("SET synchronous_commit = local", deadline).await?;
         }
