@@ -16,7 +16,7 @@ within() {
     sleep 0.5
   done
 }
-protected() { failoverd services | grep -E "^ shop +$1 +yes +${other[$1]} " && guarded "$1"; }
+protected() { failoverd services | grep -E "^ shop +$1 +yes(, not proved)? +${other[$1]} " && guarded "$1"; }
 guarded() { grep -qs 'failoverd agent' "$data/$1/standby.signal"; }
 unguarded() { [ ! -e "$data/$1/standby.signal" ]; }
 postmaster() { head -1 "$data/$1/postmaster.pid"; }
