@@ -269,7 +269,7 @@ impl Regions {
     /// Fails if the active region lacks an acknowledged write that no failover has lost.
     pub async fn check_no_loss(&mut self) -> Result<()> {
         let lost = self.newly_lost(&self.acks()).await?;
-        ensure!(lost.is_empty(), "{} writes were lost", lost.len());
+        ensure!(lost.is_empty(), "{} writes were lost, the first is {:?}", lost.len(), lost[0]);
         Ok(())
     }
 }

@@ -23,6 +23,8 @@ const PATIENCE: Duration = Duration::from_secs(1);
 pub struct Ack {
     pub id: i64,
     pub at: Instant,
+    /// The position of the server's URL.
+    pub server: usize,
 }
 
 /// Running clients.
@@ -45,7 +47,7 @@ impl Writers {
             let (urls, log) = (urls.clone(), Arc::clone(&log));
             clients.spawn(async move {
                 for index in (0..urls.len()).cycle() {
-                    let _ended = write_until_error(connect, &urls[index], &log).await;
+                    let _ended = write_until_error(connect, index, &urls[index], &log).await;
                     tokio::time::sleep(WRITE_INTERVAL * 2).await;
                 }
             });
@@ -115,12 +117,12 @@ pub fn redis(url: String) -> BoxFuture<'static, Result<Box<dyn Connection>>> {
     })
 }
 
-async fn write_until_error(connect: Connect, url: &str, log: &Log) -> Result<()> {
+async fn write_until_error(connect: Connect, server: usize, url: &str, log: &Log) -> Result<()> {
     let mut connection = timeout(PATIENCE, connect(url.to_owned())).await??;
     loop {
         let id = log.next_id.fetch_add(1, Ordering::Relaxed);
         timeout(PATIENCE, connection.write(id)).await??;
-        log.acks.lock().expect("no client panics").push(Ack { id, at: Instant::now() });
+        log.acks.lock().expect("no client panics").push(Ack { id, at: Instant::now(), server });
         tokio::time::sleep(WRITE_INTERVAL).await;
     }
 }

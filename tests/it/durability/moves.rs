@@ -1,6 +1,7 @@
 //! The three moves of a declared service, with the death of the daemon that makes them. One daemon is restarted, and a
 //! cluster elects another leader. Both are judged alike, by the servers and by what the clients have written.
 
+use std::path::PathBuf;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
@@ -59,8 +60,9 @@ impl Move {
 /// A move whose cause has been set off.
 pub struct Begun {
     kind: Move,
+    started: Instant,
     earlier_runs: Vec<RunView>,
-    earlier_copies: usize,
+    earlier_copy: Option<PathBuf>,
     /// The promotions of the region that must be active afterwards.
     earlier_promotions: u32,
     /// The command of a switchover. It is given again while there is no run.
@@ -72,17 +74,26 @@ pub struct Begun {
 impl Begun {
     /// Loses the active region, brings the lost one back, or prepares the command of a switchover.
     pub async fn start(daemons: &mut impl Daemons, kind: Move) -> Result<Self> {
-        let earlier_copies = saved_copies(daemons).await?;
+        let earlier_copy = newest_copy(daemons).await?;
         let (daemon, regions) = daemons.parts();
         let earlier_runs = daemon.client.runs().await?;
         let target = if kind == Move::Reprotect { regions.active } else { 1 - regions.active };
         let earlier_promotions = regions.database.role_changes(target).await?;
+        let started = Instant::now();
         match kind {
             Move::Failover => regions.lose_active(FAULT).await?,
             Move::Reprotect => regions.recover(FAULT).await?,
             Move::Switchover => regions.active = target,
         }
-        Ok(Self { kind, earlier_runs, earlier_copies, earlier_promotions, command: None, is_loss_accepted: false })
+        Ok(Self {
+            kind,
+            started,
+            earlier_runs,
+            earlier_copy,
+            earlier_promotions,
+            command: None,
+            is_loss_accepted: false,
+        })
     }
 
     /// Returns the runs of this move, newest first. Orders the switchover if there is none.
@@ -168,14 +179,21 @@ impl Begun {
         let since = Instant::now();
         let is_protected = async || regions.check_protected(&daemon.client.status().await?, since).await;
         eventually(TIMEOUT, "the service to be protected", is_protected).await?;
+        if self.kind == Move::Reprotect {
+            // After a stall, a client tries the other server. What that takes before its fence is stranded, and saved.
+            let mut stranded = regions.acks();
+            stranded.retain(|ack| ack.at > self.started && ack.server != regions.active);
+            regions.newly_lost(&stranded).await?;
+        }
         regions.check_no_loss().await?;
         if self.kind == Move::Reprotect {
-            let copies = saved_copies(daemons).await?;
-            ensure!(
-                copies > self.earlier_copies,
-                "no copy of the stranded writes is listed: {}",
-                describe_run(&runs[0])
-            );
+            let copy = newest_copy(daemons).await?.filter(|copy| Some(copy) != self.earlier_copy.as_ref());
+            let copy =
+                copy.with_context(|| format!("no copy of the stranded writes is listed: {}", describe_run(&runs[0])))?;
+            // The daemon deletes none, and dozens of PostgreSQL's data directories would fill the disk.
+            if copy.is_dir() && copy.to_string_lossy().contains(".failoverd-stranded/") {
+                std::fs::remove_dir_all(copy)?;
+            }
         }
         Ok(())
     }
@@ -186,11 +204,12 @@ fn is_aborted_by_stall(run: &RunView) -> bool {
     !run.past_no_return && run.aborting_by.as_ref().is_some_and(|cause| cause.contains("the loop stalled"))
 }
 
-/// Returns the number of copies that `failoverd services` lists.
-async fn saved_copies(daemons: &impl Daemons) -> Result<usize> {
+/// Returns the place of the newest copy that `failoverd services` lists.
+async fn newest_copy(daemons: &impl Daemons) -> Result<Option<PathBuf>> {
     let output = daemons.command(&["services", "shop", "--json"]).run(TIMEOUT).await?;
     let services: serde_json::Value = serde_json::from_str(&output.stdout).with_context(|| format!("{output:?}"))?;
-    Ok(services[0]["saved_copies"].as_array().map_or(0, Vec::len))
+    let newest = services[0]["saved_copies"].as_array().and_then(|copies| copies.last());
+    Ok(newest.and_then(|copy| copy["place"].as_str()).map(PathBuf::from))
 }
 
 /// Waits until a new process leads and has seen what `kind` starts from (false), or has died first (true).
