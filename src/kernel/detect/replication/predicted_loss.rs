@@ -13,7 +13,7 @@ use crate::detect::monitor::Monitor;
 use crate::detect::replication::known_gap::known_gap;
 use crate::detect::replication::lineage::{UnknownLoss, check_lineage, same_cluster};
 use crate::detect::replication::unseen;
-use crate::model::sabotage::{Harm, is_caused};
+use crate::model::sabotage::{Harm, Sabotage, is_broken, is_caused};
 use crate::model::{
     ExpectedState, Health, HumanDuration, Lag, LossShown, MonoTime, PredictedLoss, ProbeName, ReplicationPair, Role,
     ScenarioSettings, Writes,
@@ -138,7 +138,8 @@ impl Monitor {
         };
         // Just after a restart, the primary may have answered only once. A standby beyond that position has either
         // received later writes, or has a log of its own. Only a stream from the primary tells the two apart.
-        let is_detached = standby.facts.as_ref().is_some_and(|facts| facts.streaming == Some(false));
+        let is_detached = standby.facts.as_ref().is_some_and(|facts| facts.streaming == Some(false))
+            && !is_broken(Sabotage::LineageIgnored);
         if is_detached && standby.streamed_at.is_none() && primary.facts_at.is_some() && received.proven() > end {
             return Err(unmeasured());
         }
