@@ -254,10 +254,13 @@ fn run_in_the_way(member: &ServiceState, remedy: Action) -> Option<Ending> {
 
 /// True if a new standby is the way out of an outage: only the application has failed, and no region can take over yet.
 pub(crate) fn is_rejoin_way_out(member: &ServiceState) -> bool {
-    let can_take_over = |id| member[id].fitness == Fitness::Ready && member[id].lacks <= Writes::WithinRpo;
     member[ACTIVE].database == Database::Writable
         && member.outage.is_some_and(|outage| outage.spares_databases && outage.answer != Answer::Approved)
-        && !member.others().any(can_take_over)
+        && !can_other_take_over(member)
+}
+
+fn can_other_take_over(member: &ServiceState) -> bool {
+    member.others().any(|id| member[id].fitness == Fitness::Ready && member[id].lacks <= Writes::WithinRpo)
 }
 
 /// Returns what a move that goes on needs beside its run.
@@ -375,12 +378,14 @@ fn conflict(member: &ServiceState, id: RegionId, action: Action) -> Option<Confl
         return (needs_operator && is_move_stuck(member, current)).then_some(Conflict::MoveIsStuck);
     }
     let is_refused = member.outage.is_some_and(|outage| outage.answer == Answer::Refused);
+    let is_held_back =
+        member.outage.is_some_and(|outage| outage.stage == OutageStage::Confirmed) && can_other_take_over(member);
     match (active.database, region.database) {
         _ if region.data == Data::AheadOfActive => Some(Conflict::ActiveLostData),
         _ if action == Action::RestoreTraffic && region.traffic == Traffic::Here => Some(Conflict::TrafficAtStandby),
-        // An operator refused this failover while the active region still had the traffic. The record has moved since,
-        // so the refusal no longer describes the situation. Without a new page, the clients would stay at a standby.
-        _ if is_refused
+        // An operator refused this failover, or was told that it waits, while the active region had the traffic and may
+        // have served. The record has moved since. Without a new page, the clients would stay at a standby or a lost region.
+        _ if (is_refused || (is_held_back && region.database == Database::Down))
             && (active.traffic, region.traffic) == (Traffic::Elsewhere, Traffic::Here)
             && is_traffic_astray(member) =>
         {
