@@ -168,7 +168,7 @@ mod tests {
 pub(crate) struct ToldWayOut {
     /// The name of the hold that has paged.
     pub(crate) hold: String,
-    /// The best region to move to, and whether that takes an accepted loss.
+    /// The best region to serve from, and whether that takes an accepted loss.
     pub(crate) offer: Option<(RegionId, bool)>,
     /// The last time at which that was still so.
     pub(crate) confirmed_at: MonoTime,

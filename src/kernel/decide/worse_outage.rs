@@ -68,8 +68,8 @@ pub(crate) fn remind_of_refusal(cx: &mut DecideContext<'_>, now: Now, directions
 
 /// Pages again if a failover stays blocked for the same reason, and the command of its page is no longer the way out.
 ///
-/// A region may return after "nothing healthy to fail over to" and be of use only on a person's word. The reason is then
-/// unchanged, and the last page names no command.
+/// A region may return after "nothing healthy to fail over to" and be of use only on a person's word. So may a database
+/// of the active region, if it returns as a standby. The reason is then unchanged, and the last page names no command.
 pub(crate) fn page_new_way_out(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>) {
     let (member, directions) = (&assessment.member, &assessment.directions);
     let earlier = cx.decider.state_mut(directions[0].index).told_way_out.take();
@@ -81,7 +81,10 @@ pub(crate) fn page_new_way_out(cx: &mut DecideContext<'_>, now: Now, assessment:
     let Some(PolicyDecision::Hold(hold)) = incident.and_then(|incident| incident.policy_decision.as_ref()) else {
         return;
     };
-    let best = assessment.decision.choices.iter().find(|choice| choice.region != ACTIVE && choice.is_offered());
+    // To stay is a way out if the command has a database to promote. The daemon lifts its own fence by itself.
+    let needs_promotion = !member[ACTIVE].database.can_serve() && !member.is_fenced_by_daemon();
+    let mut offered = assessment.decision.choices.iter().filter(|choice| choice.is_offered());
+    let best = offered.find(|choice| choice.region != ACTIVE || needs_promotion);
     let offer = best.map(|choice| (choice.region, choice.loss > Writes::WithinRpo));
     let current = ToldWayOut { hold: hold.name().to_owned(), offer, confirmed_at: now.mono };
     let told = match earlier {
