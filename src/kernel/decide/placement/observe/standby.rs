@@ -119,6 +119,9 @@ fn next_state(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<
     if pending.reason == PendingReason::Lost && !pending.is_stale && !is_busy && may_be_promoted_by_hand(observed) {
         return None;
     }
+    if !is_busy && is_promoted_after_rejoin(observed, &pending) {
+        return None;
+    }
     let is_plain_standby = pending.reason == PendingReason::Lost
         && !pending.is_stale
         && !pending.needs_run
@@ -157,6 +160,19 @@ fn next_state(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<
         }
     }
     Some(pending)
+}
+
+/// True if a former primary has been a standby since its reprotect, and has turned into a primary while it was up.
+///
+/// The journal drops a region only once both sides have been probed after that run. A promotion in between is as much
+/// on purpose as a later one, so it must not be fenced as the return of the former primary.
+fn is_promoted_after_rejoin(observed: Observed<'_>, pending: &PendingRegion) -> bool {
+    let has_stayed_up = |target: &Detector| target.last_bad.max(target.restarted_at) <= target.replica_at;
+    matches!(pending.reason, PendingReason::WasActive | PendingReason::Abandoned)
+        && !pending.is_stale
+        && !pending.needs_run
+        && observed.target() == Database::Writable
+        && observed.targets().all(|target| target.replica_at.is_some() && has_stayed_up(target))
 }
 
 /// True if a service that uses the databases in the direction's `to` has its clients sent there.
