@@ -165,7 +165,9 @@ class Terminal:
                 output = until(lambda command=command, shown=shown: self.run(command, shown, fails))
             else:
                 output = self.run(command, shown, fails)
-            print(f"$ {command}\n{output}", end="")
+            # In a log, so much output would hide the step that has failed.
+            if sys.stdout.isatty():
+                print(f"$ {command}\n{output}", end="")
 
     def expect(self, command: str, shown: str) -> None:
         until(lambda: self.run(command, shown))
@@ -263,6 +265,8 @@ def on_call(terminal: Terminal) -> None:
     terminal.follow(explain)
     terminal.expect("cat pages", question)
     terminal.follow(approve)
+    # A primary that returns within two probe intervals of the promotion is fenced before the page is due.
+    terminal.expect("failoverd status", "shop runs in west since … (1 s ago)")
     terminal.start_redis(7001)
     terminal.expect("cat pages", returned)
     terminal.follow(reprotect)
