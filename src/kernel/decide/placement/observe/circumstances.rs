@@ -48,8 +48,11 @@ fn can_rejoin(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, id: Reg
 /// True if the active database has no room, or if this daemon's fence does not explain all that is down there.
 fn is_active_likely_to_fail(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> bool {
     let observed = Observed::new(inputs, now, assessment.direction(ACTIVE));
+    // An aborted switchover has lifted its fence, which shows until the next probe.
+    let switchover = || inputs.ledger.active_run_of(assessment.service()).filter(|run| run.is_outage_switchover());
+    let run = fencing_move(inputs, now, &assessment.directions).map(|(_, run)| run).or_else(switchover);
     observed.is_source_full()
-        || fencing_move(inputs, now, &assessment.directions).is_some_and(|(_, run)| {
+        || run.is_some_and(|run| {
             let had_databases = run.is_outage_switchover()
                 || (run.incident.is_some() && run.replication.iter().all(|evidence| evidence.down_since.is_none()));
             (assessment.member.outage.is_some() && had_databases)

@@ -84,10 +84,7 @@ pub(crate) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
             LostData::OfMainDatabase if was_passed_over(inputs, assessment.direction(fuller)) => {
                 Serving::Probably(ACTIVE)
             }
-            // Another service of the unit would pay for it with a database that is whole.
-            LostData::OfMainDatabase if assessment.decision.choice(fuller).loss_of_others > Writes::WithinRpo => {
-                Serving::Probably(ACTIVE)
-            }
+            LostData::OfMainDatabase if would_other_member_pay(assessment, fuller) => Serving::Probably(ACTIVE),
             // The choice that comes first would overwrite that copy.
             LostData::OfMainDatabase if assessment.decision.choices[0].region == ACTIVE => Serving::Probably(ACTIVE),
             LostData::OfMainDatabase => Serving::Nowhere,
@@ -110,6 +107,14 @@ pub(crate) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
         }
         None => Serving::From(ACTIVE),
     }
+}
+
+/// True if another service of the unit would pay for a move to the fuller copy with a database that is whole.
+fn would_other_member_pay(assessment: &Assessment<'_>, fuller: RegionId) -> bool {
+    let place = assessment.member.places[fuller.0];
+    let mut regions = assessment.unit.situation.members.iter().filter_map(|other| Some(other[other.region_at(place)?]));
+    assessment.decision.choice(fuller).loss_of_others > Writes::WithinRpo
+        || regions.any(|there| there.data == Data::Service && there.lacks > Writes::WithinRpo)
 }
 
 /// True if a person has accepted a loss to run in the direction's `from`, and `to` has not followed it since.
