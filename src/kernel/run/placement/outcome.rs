@@ -21,8 +21,8 @@ use crate::journal::writer::nothing_depends_on;
 use crate::model::response::saved_copy::SavedCopy;
 use crate::model::response::service_roles::PendingRegion;
 use crate::model::{
-    AdjustmentKind, EffectKind, Importance, JournalEntry, Notice, NoticeKind, Now, Purpose, RunId, RunResult, Settings,
-    StepEnd, Truth,
+    AdjustmentKind, EffectKind, Importance, JournalEntry, Notice, NoticeKind, Now, RunId, RunResult, Settings, StepEnd,
+    Truth,
 };
 use crate::notify::context::Emitter;
 use crate::plan::longest_ttl;
@@ -323,9 +323,10 @@ pub(crate) fn describe_end(inputs: Inputs<'_>, run: &RunLedger, result: RunResul
     let direction = direction_of(inputs.settings, inputs, run)?;
     let (service, from, region) = (direction.service(), &direction.pair.from, &direction.pair.to);
     if run.is_reinstatement() && result == RunResult::Done {
-        let fact = match run.purpose {
-            Purpose::RestoreTraffic => ServiceFact::HasClientsAgain { region },
-            _ => ServiceFact::TakesWritesAgain { region },
+        let has_only_routed = run.steps_with(EffectKind::Route).count() == run.steps.len();
+        let fact = match has_only_routed {
+            true => ServiceFact::HasClientsAgain { region },
+            false => ServiceFact::TakesWritesAgain { region },
         };
         return Some((Importance::Info, fact.after_run(service, &run.id, None)));
     }

@@ -3,10 +3,11 @@
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Occasion, Request, admit};
 use crate::decide::placement::observe::Assessment;
+use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::service_state::{Traffic, Writes};
 use crate::decide::regions::stored::{Direction, store_roles};
 use crate::model::response::service_roles::SharedMove;
-use crate::model::{Now, ServiceRoles, Settings};
+use crate::model::{EffectKind, Now, ServiceRoles, Settings};
 use crate::run::context::RunContext;
 use crate::run::placement::reinstate::{Reinstatement, has_stopped_workloads};
 
@@ -31,6 +32,27 @@ pub(crate) fn departing_members<'a>(
         }
     };
     direction.moving_along(settings, inputs).into_iter().filter(has_departed).collect()
+}
+
+/// Returns the runs that call back the names of the members which do not return, if the direction's `to` is out of reach.
+///
+/// Such a member has writes there in a database of its own, which only a person gives up. Its name must leave all the
+/// same. Otherwise the shared database would have clients when it comes back, and could not be fenced.
+pub(crate) fn recalls_of_others<'a>(
+    settings: &'a Settings,
+    inputs: Inputs<'_>,
+    now: Now,
+    direction: Direction<'a>,
+    returning: &[Direction<'_>],
+) -> Vec<(Direction<'a>, Reinstatement)> {
+    let is_left_behind = |other: &Direction<'_>| {
+        !Observed::new(inputs, now, direction).target().answers()
+            && returning.iter().all(|member| member.index != other.index)
+            && !inputs.decider.units().shares_only_traffic(direction.service(), other.service())
+            && other.active_move(inputs.ledger).is_some()
+    };
+    let others = direction.moving_along(settings, inputs).into_iter().filter(is_left_behind);
+    others.filter_map(|other| Some((other, Reinstatement::only(EffectKind::Route, inputs, now, other)?))).collect()
 }
 
 /// Starts the service's own part of the return from the direction's `to`, if it has been enlisted for one.

@@ -30,7 +30,7 @@ use crate::run::drive::drive;
 use crate::run::placement::ending::dismiss;
 use crate::run::placement::reinstate::Reinstatement;
 use crate::run::placement::take_part::join_unit;
-use crate::run::placement::unit_return::departing_members;
+use crate::run::placement::unit_return::{departing_members, recalls_of_others};
 use crate::run::start::{bind_plan, enlist_services};
 use crate::wording::commands::{DaemonRefusal, MoveAnswer, MoveRefusal};
 use crate::wording::views::RecordText;
@@ -67,8 +67,9 @@ pub(crate) fn reinstate(
     require_accepted_loss(inputs, now, &assessment, ACTIVE, allowed_loss)?;
     let run = choose_run(inputs, now, &assessment)
         .ok_or_else(|| Refusal::new(MoveRefusal::NoPromotingPlan { service, region }))?;
-    let left = assessment.directions.iter().filter(|direction| direction.pair.to == run.leaves);
-    let members: Vec<_> = left.flat_map(|left| departing_members(cx.settings, inputs, &assessment, *left)).collect();
+    let left = assessment.directions.iter().find(|direction| direction.pair.to == run.leaves);
+    let members = left.map_or_else(Vec::new, |left| departing_members(cx.settings, inputs, &assessment, *left));
+    let recalls = left.map_or_else(Vec::new, |left| recalls_of_others(cx.settings, inputs, now, *left, &members));
     let change = plan_change(cx.decider, cx.runs, first.scenario, &run.plan);
     if let Some(agreed) = with_smaller_loss(cx, now, by, &change, command)
         && let Ok(answer) = reinstate(cx, now, by, first, agreed.allowed_loss(), &agreed)
@@ -82,7 +83,7 @@ pub(crate) fn reinstate(
     for replaced in lead.into_iter().chain(replaced) {
         replace_run(cx, now, &replaced, &by, region)?;
     }
-    for member in &members {
+    for member in members.iter().chain(recalls.iter().map(|(member, _)| member)) {
         if let Some(own) = cx.journal.ledger().active_run_of(member.service()).map(|run| run.id.clone()) {
             dismiss(cx, now, &own, superseded_by(&by, region));
         }
@@ -97,9 +98,14 @@ pub(crate) fn reinstate(
         }
     }
     let purpose = Purpose::Reinstate { by, allow_data_loss: allowed_loss.map(HumanDuration::get) };
-    let run = run.start(cx, now, admitted, purpose);
+    let run = run.start(cx, now, admitted, purpose.clone());
     let run = run.ok_or_else(|| Refusal::new(DaemonRefusal::JournalNotWritable))?;
     enlist_services(cx, now, &members, &run);
+    for (member, recall) in recalls {
+        if let Ok(admitted) = admit(cx.inputs(), now, Request::new(Occasion::Reinstate, member.scenario)) {
+            recall.start(cx, now, admitted, purpose.clone());
+        }
+    }
     let cost = cost_of(cx.inputs(), now, &assessment, ACTIVE);
     Ok(Answer::for_run(MoveAnswer::Stays { run: &run, service, region, cost: &cost }, &run))
 }
