@@ -42,6 +42,7 @@ pub(crate) enum ConflictFact {
     ActiveLostData,
     MoveIsStuck,
     TargetIsLost,
+    BothAreLost,
     ActiveIsStandby,
     ActiveIsFenced,
     TwoWritable {
@@ -108,6 +109,9 @@ impl fmt::Display for ConflictReport {
             ),
             ConflictFact::TargetIsLost => {
                 format!("the database in {other} was lost during the move, and that in {active} answers")
+            }
+            ConflictFact::BothAreLost => {
+                format!("the databases in {other} and in {active} were both lost during the move")
             }
             ConflictFact::MoveIsStuck => {
                 format!("{active} is fenced or stopped, and its clients cannot be moved to {other}")

@@ -192,8 +192,11 @@ pub(crate) fn conflict_report(
             ConflictFact::TwoWritable { with_clients, is_in_window: member.is_in_window }
         }
         Conflict::ActiveLostData => ConflictFact::ActiveLostData,
-        Conflict::MoveIsStuck if member[region].database == Database::Down => ConflictFact::TargetIsLost,
-        Conflict::MoveIsStuck => ConflictFact::MoveIsStuck,
+        Conflict::MoveIsStuck => match (member[ACTIVE].database, member[region].database) {
+            (Database::Down, Database::Down) => ConflictFact::BothAreLost,
+            (_, Database::Down) => ConflictFact::TargetIsLost,
+            _ => ConflictFact::MoveIsStuck,
+        },
         Conflict::ActiveIsStandby => ConflictFact::ActiveIsStandby,
         Conflict::ActiveIsFenced => ConflictFact::ActiveIsFenced,
         Conflict::WritableStandby => ConflictFact::WritableStandby,

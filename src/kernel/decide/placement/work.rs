@@ -237,9 +237,11 @@ fn run_in_the_way(member: &ServiceState, remedy: Action) -> Option<Ending> {
         Run::Rejoin { is_by_operator, .. } => !is_rejoin_way_out(member) || (!is_by_operator && member.outage?.is_late),
         Run::Reinstate { is_overdue, .. } => {
             let has_standby = member.others().any(|id| member[id].database == Database::Standby);
-            // Once the database takes writes, the run only waits for an application that has failed.
-            let has_done_all = member[ACTIVE].database == Database::Writable;
-            member[ACTIVE].database == Database::Down || (is_overdue && (has_standby || has_done_all))
+            // Without a database to promote, the run only waits for an application that has failed.
+            let has_done_all = member[ACTIVE].database.can_serve();
+            // With every region lost it delays nothing, and may be calling a name back from a replaced primary.
+            let has_target = member.others().any(|id| member[id].database.answers());
+            (member[ACTIVE].database == Database::Down && has_target) || (is_overdue && (has_standby || has_done_all))
         }
         Run::Move(_) | Run::Other => false,
     };
@@ -430,16 +432,17 @@ fn is_move_stuck(member: &ServiceState, current: Move) -> bool {
     let (active, target, stay) = (member[ACTIVE], member[current.to], own_choice(member, ACTIVE));
     let is_cut_off =
         active.database == Database::Fenced || (current.has_stopped_workloads && active.database.can_serve());
+    // The last page has offered the way back. No incident reports its loss, since the move has left that region.
+    let is_way_back_lost = active.database == Database::Down && member.outage.is_none();
     match own_choice(member, current.to).obstacle {
-        // The way back works, but gives up what may have been written to the target.
+        // A way back that works may give up what was written to the target.
         _ if (current.progress, target.database) == (MoveProgress::TargetLost, Database::Down) => {
-            stay.is_offered() && stay.loss > Writes::WithinRpo
+            is_way_back_lost || (stay.is_offered() && stay.loss > Writes::WithinRpo)
         }
         Some(Obstacle::Router) => is_cut_off,
         // The run has found that fence in place, so only a person may lift it.
         Some(Obstacle::Stuck) if member.router == Router::Fails && is_cut_off && member.has_clients(ACTIVE) => true,
-        // The way back, which the last page has offered, is lost. No incident says so, since the move has left that region.
-        _ if active.database == Database::Down => member.router == Router::Fails && member.outage.is_none(),
+        _ if active.database == Database::Down => member.router == Router::Fails && is_way_back_lost,
         Some(Obstacle::Stuck | Obstacle::PartMissing) => {
             matches!(target.fitness, Fitness::ApplicationFails | Fitness::PartMissing)
                 && is_cut_off

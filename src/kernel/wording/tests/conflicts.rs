@@ -23,6 +23,7 @@ fn every_conflict() {
         ActiveLostData,
         MoveIsStuck,
         TargetIsLost,
+        BothAreLost,
         ActiveIsStandby,
         ActiveIsFenced,
         TwoWritable { with_clients: vec![east(), "west".into()], is_in_window: false },
