@@ -23,7 +23,7 @@ use crate::model::indexes::StepIndex;
 use crate::model::response::service_roles::PendingRegion;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{
-    AdjustmentKind, Applied, EffectKind, Gate, GuardStop, Now, ProbeName, Purpose, StepEnd, StopReason, Truth,
+    self, AdjustmentKind, Applied, EffectKind, Gate, GuardStop, Now, ProbeName, Purpose, StepEnd, StopReason, Truth,
     WallTime, Work,
 };
 use crate::plan::parts::stops_application;
@@ -207,9 +207,9 @@ impl<'a> Watch<'a> {
             has_arrived
                 || other
                     .active_move(inputs.ledger)
-                    .is_some_and(|run| run.has_routed() && !Self { direction: other, run, ..self }.is_route_unapplied())
+                    .is_some_and(|run| Self { direction: other, run, ..self }.is_routed())
         };
-        if run.has_routed() && !self.is_route_unapplied() {
+        if self.is_routed() {
             MoveStage::Routed
         } else if run.may_have_promoted() {
             // Sentinel sends the clients to the server that it has promoted, so that counts as moved traffic.
@@ -223,6 +223,22 @@ impl<'a> Watch<'a> {
             MoveStage::Fenced
         } else {
             MoveStage::Preparing
+        }
+    }
+
+    /// True if the router has accepted the run's change, and nothing shows that the clients have stayed.
+    ///
+    /// A step that stops because the router has fallen silent since has not taken its change back. To lift the old side's
+    /// fence then could give the service two primaries with clients.
+    fn is_routed(self) -> bool {
+        let run = self.run;
+        let is_unverified = |route: StepIndex| run.rechecks.contains(&(route, model::Phase::Verify));
+        if run.has_routed() {
+            !self.is_route_unapplied()
+        } else {
+            run.may_have_promoted()
+                && run.steps_with(EffectKind::Route).any(is_unverified)
+                && self.observed().traffic(&self.direction.pair.from) != Traffic::Here
         }
     }
 
