@@ -157,6 +157,11 @@ fn compare(before: Scene<'_>, after: Scene<'_>) -> Option<(Breach, String)> {
                 .then_some((Breach::AdviceLosesMore, text));
         }
         let is_former_primary = before.has_been_moved() && !before.is_shown_as_active(old);
+        // A move to a primary that was never fenced leaves no epoch. Without a record, nothing but the lost journal knew of
+        // it, or of the time that each side has had the clients. The page can only show the most that each may lose.
+        if is_former_primary && before.memory.has_old_journal && before.service.records.is_empty() {
+            return None;
+        }
         let old = &before.world.databases[old];
         let lost = after.missing(new).shared_with(&old.log).duration();
         let text = format!("which gives up {} of the customers' writes in {}", format_span(lost), old.probe.as_ref()?);

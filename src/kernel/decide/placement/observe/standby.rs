@@ -6,6 +6,7 @@ use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::placement::observe::identity::is_fuller_copy;
 use crate::decide::placement::observe::progress::{arrived_member, progress};
 use crate::decide::placement::observe::servers::{Observed, is_empty, streams_from};
+use crate::decide::placement::observe::writers::is_target_used_instead;
 use crate::decide::placement::service_state::{Database, Traffic};
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::stored::{Direction, store_pending, wake_at};
@@ -175,7 +176,7 @@ fn is_promoted_after_rejoin(observed: Observed<'_>, pending: &PendingRegion) -> 
         && observed.targets().all(|target| target.replica_at.is_some() && has_stayed_up(target))
 }
 
-/// True if a service that uses the databases in the direction's `to` has its clients sent there.
+/// True if a service that uses the databases in the direction's `to` has its clients there.
 fn has_clients_again(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
     // An operator who makes the active region the primary has given those writes up.
     let is_returning = |own: Direction<'_>| {
@@ -192,6 +193,7 @@ fn has_clients_again(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> 
     });
     !is_returning(direction)
         && (has_clients(direction)
+            || is_target_used_instead(inputs, now, direction)
             || sent_back.iter().any(|other| inputs.decider.units().covers(direction.service(), other)))
 }
 

@@ -8,7 +8,7 @@ use crate::decide::placement::observe::writes::STEADY_WRITES;
 use crate::decide::placement::service_state::{Database, Traffic};
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::detect::detector::Detector;
-use crate::model::{Now, Role, Truth};
+use crate::model::{Health, Now, Role, Truth};
 
 /// The time without a write after which the active region no longer shows that it has the clients.
 const IDLE_AFTER: Duration = Duration::from_secs(60);
@@ -29,6 +29,15 @@ pub(crate) fn has_source_fallen_idle(inputs: Inputs<'_>, now: Now, direction: Di
     Observed::new(inputs, now, direction).pairs().all(|(source, target)| {
         source.log_history.last_write().is_some_and(|at| target.log_history.writes_since(at).0 >= STEADY_WRITES)
     })
+}
+
+/// True if clients that find the primary themselves have kept writing to the direction's `to` since `from` was lost.
+pub(super) fn is_target_used_instead(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    let observed = Observed::new(inputs, now, direction);
+    let is_used = |(source, target): (&Detector, &Detector)| {
+        source.health() == Some(Health::Down) && target.log_history.writes_since(source.since()).0 >= STEADY_WRITES
+    };
+    observed.traffic(&direction.pair.to) == Traffic::Unobserved && observed.pairs().any(is_used)
 }
 
 fn is_primary(server: &Detector) -> bool {
