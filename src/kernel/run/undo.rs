@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::decide::placement::observe::fences::only_makes_read_only;
 use crate::decide::placement::observe::servers;
 use crate::decide::regions::stored::Direction;
 use crate::event::EngineEffect;
@@ -60,9 +61,11 @@ pub(crate) fn drive_abort(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver
 /// True if the run is the switchover of an outage, and no database answers where it began. That may be the effect of its
 /// fences, so one call tries to lift them. If that gets no answer either, the region is lost, and each further call would
 /// keep the customers waiting for the failover. The decision lifts the fences if the region returns first.
+///
+/// The same holds for a planned switchover whose fences do not hide a server. Its outage is not even reported until it ends.
 fn holds_up_failover(cx: &RunContext<'_>, now: Now, run: &RunLedger) -> bool {
     let inputs = cx.inputs();
-    run.is_outage_switchover()
+    (run.is_outage_switchover() || (run.is_planned_switchover() && only_makes_read_only(run)))
         && Direction::named(cx.settings, inputs, &run.scenario).is_some_and(|direction| {
             servers::Observed::new(inputs, now, direction).sources().all(|source| source.health() == Some(Health::Down))
         })

@@ -40,16 +40,18 @@ fn is_renewal_due(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, inc
     let is_down = |pair| inputs.monitor.last_writes(scenario, pair, now.mono).ended_at.is_some();
     let was_down = incident.replication.iter().filter(|evidence| evidence.down_since.is_some()).count();
     let interval = (rpo.get() / RENEWALS_PER_RPO).clamp(MIN_RENEWAL_INTERVAL, MAX_EVIDENCE_AGE / 2);
-    let is_about_to_start = now.wall.since(incident.opened) < scenario.rto.get()
-        && matches!(
-            incident.policy_decision,
-            Some(PolicyDecision::Hold(
-                Hold::Confirming { .. }
-                    | Hold::StartupGrace { .. }
-                    | Hold::LowerLayersFirst { .. }
-                    | Hold::AfterService { .. }
-            ))
-        );
+    let waits_for_time = matches!(
+        incident.policy_decision,
+        Some(PolicyDecision::Hold(
+            Hold::Confirming { .. }
+                | Hold::StartupGrace { .. }
+                | Hold::LowerLayersFirst { .. }
+                | Hold::AfterService { .. }
+        ))
+    );
+    // An aborted run may try for minutes to undo a step in the lost region.
+    let waits_for_run = inputs.ledger.active_run_of(&scenario.service).is_some_and(|run| run.abort.is_some());
+    let is_about_to_start = now.wall.since(incident.opened) < scenario.rto.get() && (waits_for_time || waits_for_run);
     was_down > 0
         && (inputs.status.is_shutting_down()
             || (is_about_to_start && now.wall.since(recorded_at(incident)) >= interval))
