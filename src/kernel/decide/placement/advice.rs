@@ -227,10 +227,11 @@ pub(crate) fn first_offer(inputs: Inputs<'_>, now: Now, assessment: &Assessment<
     offered.first().map(|choice| choice.region)
 }
 
-/// True if the command to stay overwrites a fuller copy. It is offered only between runs.
+/// True if a page would offer to stay, and so to overwrite a fuller copy. It does not while a run of the unit does that.
 pub(super) fn offers_discard(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> bool {
-    way_to_stay(&assessment.member, circumstances(inputs, now, assessment))
-        == Some(WayToStay::Reprotect { discard: true })
+    let (member, circumstances) = (&assessment.member, circumstances(inputs, now, assessment));
+    way_to_stay(member, circumstances) == Some(WayToStay::Reprotect { discard: true })
+        && offered_choices(member, &assessment.decision, circumstances).iter().any(|choice| choice.region == ACTIVE)
 }
 
 /// Returns the command that makes a region the primary, with the allowance that it needs.
