@@ -51,7 +51,8 @@ pub(super) fn settled(scene: Scene<'_>) -> Vec<(ServerId, Writes)> {
 /// Returns what a former primary has taken while its fence could not work. It is stranded, and saved when that rejoins.
 pub(super) fn stranded(scene: Scene<'_>) -> Vec<(ServerId, Writes)> {
     let databases = &scene.world.databases;
-    if !scene.has_failed_to_fence() || !scene.has_been_moved() {
+    // A member whose own run was ended has moved with its unit.
+    if !scene.has_failed_to_fence() || !scene.unit().any(Scene::has_been_moved) {
         return Vec::new();
     }
     let servers = scene.service.regions().flat_map(|region| scene.server_ids(region));

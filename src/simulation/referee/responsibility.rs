@@ -36,6 +36,15 @@ fn needs_person(scene: Scene<'_>) -> bool {
         || (has_clients_at_standby(scene) && scene.is_check_failing_for_clients())
         || may_run_elsewhere(scene)
         || may_have_written_at_target(scene)
+        || lacks_database_beside_unit(scene)
+}
+
+/// True if a move has restored another member in a region where a database of this service is down. The way back would
+/// interrupt that member, so the pages only offer it.
+fn lacks_database_beside_unit(scene: Scene<'_>) -> bool {
+    let restored = scene.unit().filter(|other| other.is_served() && other.has_been_moved());
+    let mut regions = restored.filter_map(|other| scene.service.region(other.name(other.primary()?)));
+    scene.moves().next().is_some() && regions.any(|region| scene.servers(region).any(|server| !server.answers()))
 }
 
 fn is_limited(scene: Scene<'_>) -> bool {
