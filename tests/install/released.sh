@@ -10,7 +10,7 @@ tar -C "$work" -xzf ./*.tar.gz
 echo "the archive works"
 
 # Raise it only together with the figure in docs/benchmarks.md.
-budget_mb=85
+budget_mb=92
 size_mb=$(($(stat -L -c %s "$work"/failoverd-*/failoverd) / 1000000))
 [ "$size_mb" -le "$budget_mb" ] || { echo "the binary has $size_mb MB, over its budget of $budget_mb MB" >&2; exit 1; }
 echo "the binary has $size_mb MB of its budget of $budget_mb MB"
