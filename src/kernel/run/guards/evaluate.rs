@@ -284,7 +284,10 @@ impl<'a> RunGuards<'a> {
         }
         let started = self.now.mono_of(self.run.started).minus(probe.settings.interval.get().saturating_mul(2));
         let was_overruled = self.run.purpose != Purpose::Automatic && probe.last_up < Some(started);
+        // The members that share its databases wait for its promotions, and their unit has begun to move.
+        let has_unit_begun = self.inputs.ledger.lead_of(self.run).is_some_and(RunLedger::has_begun_move);
         self.run.has_begun_move()
+            || has_unit_begun
             || was_overruled
             || fails_for_lost_primary(self.inputs, self.now, &self.scenario, &probe.settings.name)
             || is_caused(Harm::SameFaultIgnored)
