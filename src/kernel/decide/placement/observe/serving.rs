@@ -1,6 +1,7 @@
 //! Finds the region whose databases the clients write to. Advice that keeps them comes before any cheaper one.
 
 use crate::decide::context::Inputs;
+use crate::decide::placement::amount::Amount;
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::identity::{LostData, lost_data};
 use crate::decide::placement::observe::servers::Observed;
@@ -37,7 +38,11 @@ pub(crate) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
             && pending.is_some_and(|pending| pending.reason == PendingReason::WasActive || pending.failover.is_some())
             && is_primary(&ACTIVE)
         {
-            return Serving::Nowhere;
+            // Without log positions its own writes are unknown, but it has not had the clients for as long.
+            let served_for = pending.and_then(|pending| Some(Amount::UpTo(now.wall.since(pending.served_since?))));
+            let has_fewer = member[rival].extra == Writes::Unknown
+                && served_for.is_some_and(|span| span < assessment.amount_only_in(ACTIVE, rival));
+            return if has_fewer { Serving::Probably(ACTIVE) } else { Serving::Nowhere };
         }
         let is_contested =
             member[ACTIVE].traffic != Traffic::Elsewhere && member.outage.is_none() && is_active_in_use(rival);
