@@ -73,6 +73,12 @@ pub(crate) fn remind_of_refusal(cx: &mut DecideContext<'_>, now: Now, directions
 pub(crate) fn page_new_way_out(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>) {
     let (member, directions) = (&assessment.member, &assessment.directions);
     let earlier = cx.decider.state_mut(directions[0].index).told_way_out.take();
+    if member.outage.is_some() && matches!(member.run, Some(Run::Reinstate { .. })) {
+        // If the outage outlasts this attempt to stay, the other ways out are news again.
+        let forgotten = earlier.map(|told| ToldWayOut { offer: None, confirmed_at: now.mono, ..told });
+        cx.decider.state_mut(directions[0].index).told_way_out = forgotten;
+        return;
+    }
     let is_open = |outage: Outage| (outage.stage, outage.answer) == (OutageStage::Confirmed, Answer::None);
     if !member.outage.is_some_and(is_open) || !matches!(member.run, None | Some(Run::Rejoin { .. })) {
         return;

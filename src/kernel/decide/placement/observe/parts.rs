@@ -5,7 +5,7 @@ use crate::decide::placement::observe::lost_primary::fails_for_lost_primary;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::service_state::{Database, Machines, Repair, StrayPart, Traffic};
 use crate::decide::policy::{effective_mode, plan_duration};
-use crate::decide::regions::stored::{Direction, last_run_end};
+use crate::decide::regions::stored::{Direction, last_run_end, open_incident};
 use crate::journal::state::run::RunLedger;
 use crate::model::AdjustmentKind::{Grow, Start, Stop};
 use crate::model::{Adjustment, Health, Mode, MonoTime, Now, Purpose, RegionName, ServiceName, Symptom, Truth};
@@ -32,11 +32,27 @@ fn runs(inputs: Inputs<'_>, now: Now, service: &ServiceName, process: &Process, 
 /// Returns the processes that clients need, and that are stopped in the active region. One that runs in one region at a
 /// time is left out while it is seen elsewhere. `directions` are the service's active directions.
 pub(crate) fn stopped_processes<'a>(inputs: Inputs<'a>, now: Now, directions: &[Direction<'_>]) -> Vec<&'a Process> {
+    processes_where(inputs, now, directions, |runs| runs == Truth::False)
+}
+
+/// Like [`stopped_processes`], for an operator's order to stay. In an outage it also starts those that no probe has read
+/// since the last run, so that the first command of that run's page does something.
+pub(crate) fn processes_to_start<'a>(inputs: Inputs<'a>, now: Now, directions: &[Direction<'_>]) -> Vec<&'a Process> {
+    let is_outage = open_incident(inputs, directions).is_some();
+    processes_where(inputs, now, directions, |runs| runs == Truth::False || (is_outage && runs == Truth::Unknown))
+}
+
+fn processes_where<'a>(
+    inputs: Inputs<'a>,
+    now: Now,
+    directions: &[Direction<'_>],
+    counts_as_stopped: impl Fn(Truth) -> bool,
+) -> Vec<&'a Process> {
     let Some(first) = directions.first() else { return Vec::new() };
     let is_stopped = |process: &&Process| {
         let runs_in = |region| runs(inputs, now, first.service(), process, region);
         process.serves_clients
-            && runs_in(&first.pair.from) == Truth::False
+            && counts_as_stopped(runs_in(&first.pair.from))
             && (!process.is_active_only || directions.iter().all(|other| runs_in(&other.pair.to) != Truth::True))
     };
     inputs.decider.parts().of(first.service()).processes.iter().filter(is_stopped).collect()

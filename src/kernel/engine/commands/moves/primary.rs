@@ -6,7 +6,7 @@ use crate::decide::placement::advice::{advise, cost_of, failover_command};
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::choices::Obstacle;
 use crate::decide::placement::observe::fences::fencing_move;
-use crate::decide::placement::observe::parts::stopped_processes;
+use crate::decide::placement::observe::parts::processes_to_start;
 use crate::decide::placement::observe::progress::arrived_member;
 use crate::decide::placement::observe::servers::{Observed, missing_databases};
 use crate::decide::placement::observe::{Assessment, assess};
@@ -50,7 +50,7 @@ pub(crate) fn reinstate(
         let choices = advise(inputs, now, service);
         return Err(Refusal::new(MoveRefusal::ActiveRegionDown { service, region, choices: &choices }));
     }
-    if !is_stay_contested(&assessment.member) && stopped_processes(inputs, now, &assessment.directions).is_empty() {
+    if !is_stay_contested(&assessment.member) && processes_to_start(inputs, now, &assessment.directions).is_empty() {
         return Ok(Answer::new(MoveAnswer::AlreadyPrimary { service, region }));
     }
     let active = inputs.ledger.active_run_of(service);
@@ -122,7 +122,7 @@ fn require_assessment<'a>(
 /// Returns the run that takes the service back from wherever it has begun to move.
 fn choose_run(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Option<Reinstatement> {
     let member = &assessment.member;
-    let stopped = stopped_processes(inputs, now, &assessment.directions);
+    let stopped = processes_to_start(inputs, now, &assessment.directions);
     let is_in_place = member[ACTIVE].database.can_serve()
         && member.current_move().is_none()
         && member.others().all(|id| !member.has_clients(id));
