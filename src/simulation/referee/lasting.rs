@@ -121,6 +121,11 @@ fn silent(scene: Scene<'_>) -> Option<String> {
     let mut since = if own.had_database_at < now { own.served_at.max(own.had_database_at) } else { own.served_at };
     // A region that the daemon does not reach looks lost already.
     since = since.min(own.hidden_since.unwrap_or(since));
+    // The page about a return that was given up has named the change of the record that is still on its way.
+    let newest = scene.runs().find(|run| run.service == scene.service.name);
+    if newest.is_some_and(|run| run.purpose == Purpose::RestoreTraffic && run.abort.is_some() && run.has_routed()) {
+        since = since.min(scene.memory.last_event);
+    }
     // No daemon sees an application fail behind a page that is broken already, or a record behind a silent router.
     let is_masked = own.had_database_at == now
         && (!scene.router_works() || scene.service.applications.iter().any(|own| own.is_page_broken));
