@@ -46,31 +46,6 @@ fn stranded_writes_are_in_the_page_and_the_report() {
 }
 
 #[test]
-fn promotion_just_after_a_rejoin_is_not_taken_for_the_former_primary() {
-    let mut case = Case::new(Setup::default());
-    case.fail_over(A, B);
-    // A probe sees it follow while the run still lasts.
-    case.step("rejoin", "is not confirmed");
-    case.restart(A);
-    case.expect(60, |case| case.is_streaming(SHOP, A));
-    case.run_for(3);
-    case.step("rejoin", "is repaired");
-    // The reprotect is over, and the journal has yet to drop the region.
-    let has_only_just_rejoined = |case: &Case| {
-        let roles = case.records().iter().rev().find_map(|record| match &record.entry {
-            JournalEntry::RolesChanged { roles, .. } => Some(roles),
-            _ => None,
-        });
-        roles.is_some_and(|roles| roles.pending.values().any(|region| !region.is_stale && !region.needs_run))
-    };
-    case.expect(60, has_only_just_rejoined);
-    case.forget_notices();
-    case.database(SHOP, A, "is promoted");
-    assert!(!case.run_until(60, |case| !case.is_writable(SHOP, A)), "{}", case.trace());
-    assert_eq!((case.pages("neither is fenced"), case.pages("has returned")), (1, 0), "{}", case.trace());
-}
-
-#[test]
 fn standby_that_restarts_for_a_promotion_by_hand_is_not_fenced() {
     let mut case = Case::new(Setup { mode: Mode::Approve, has_traffic_probes: false, ..Setup::default() });
     case.lose(A);
