@@ -33,6 +33,12 @@ impl Syntax {
         self == Self::Sql && sql::expects_value(text)
     }
 
+    /// Returns true if `text` ends within a string literal of SQL.
+    #[doc(hidden)]
+    pub fn is_in_sql_literal(text: &str) -> bool {
+        sql::is_in_literal(text)
+    }
+
     /// Escapes `value` for insertion after `text`, which is the preceding string as far as it is known.
     ///
     /// # Errors

@@ -3,14 +3,17 @@
 
 use std::collections::BTreeMap;
 
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use kernel::model::execution::reference::Reference;
+use kernel::model::execution::reference::{Reference, format_value, is_table_part, is_target_field};
 use kernel::model::{ActionSpec, ParameterKind, Syntax};
 use providers::registry::actions::action_families;
 use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::diagnostics::suggest;
 use providers::sdk::config::path::Path;
+use providers::sdk::config::secret_validators::validate_reference;
+use providers::sdk::config::values::secret::Secret;
 
 /// A reference that was extracted from an action's parameters.
 #[derive(Clone, Debug)]
@@ -43,6 +46,7 @@ pub fn extract(tree: &mut Value, report: &mut Report<'_>) -> References {
                 let Some(action) = table.get_mut(family) else { continue };
                 for (pointer, reference) in Reference::find_all(action) {
                     let path = pointer_path(&at.key(family), &pointer);
+                    validate_join(&reference, is_program_argument(family, &pointer), &path, report);
                     let sample = sample_value(&reference, &parameters, count, &path, report);
                     count += 1;
                     if let Some(value) = action.pointer_mut(&pointer) {
@@ -62,6 +66,40 @@ pub fn extract(tree: &mut Value, report: &mut Report<'_>) -> References {
         }
     }
     references
+}
+
+/// Validates the tables in a `join` that are no references. Each must be the location of a secret.
+fn validate_join(reference: &Reference, is_argument: bool, path: &Path, report: &mut Report<'_>) {
+    let Reference::Join(parts) = reference else { return };
+    for (index, part) in parts.iter().enumerate() {
+        let at = path.key("join").index(index);
+        if let Some(inner) = Reference::from_value(part) {
+            validate_join(&inner, is_argument, &at, report);
+        }
+        // A field that no target has was reported there.
+        if !is_table_part(part) || is_target_field(part) {
+            continue;
+        }
+        match Secret::deserialize(part) {
+            Ok(_) if is_argument => report.error(
+                "secret_in_argument",
+                &at,
+                "every user of the machine can read the arguments of a program, and this is a secret",
+                "pass it in `env` or `stdin`",
+            ),
+            Ok(secret) => validate_reference(report, &at, &secret),
+            Err(_) => report.error(
+                "bad_join",
+                &at,
+                "this table is neither a reference nor a secret, so it cannot be joined",
+                "write a text; `param`, `item`, `step` with `output`, or `target` with `field`; or for a secret `file`, `env` or `credential`",
+            ),
+        }
+    }
+}
+
+fn is_program_argument(family: &str, pointer: &str) -> bool {
+    family == "exec" && ["/run/argv/", "/run/observe/"].iter().any(|list| pointer.starts_with(list))
 }
 
 /// Returns a plan's parameter definitions.
@@ -85,10 +123,7 @@ fn sample_value(
     let text = Value::String(format!("sample-{index}"));
     if let Reference::Join(parts) = reference {
         // Keep the literal parts, so that a statement's first word or a URL's scheme is still validated.
-        let part = |part: &Value| match Reference::from_value(part) {
-            Some(_) => format!("sample-{index}"),
-            None => kernel::model::execution::reference::format_value(part),
-        };
+        let part = |part: &Value| if part.is_object() { format!("sample-{index}") } else { format_value(part) };
         return Value::String(parts.iter().map(part).collect());
     }
     let Reference::Parameter(name) = reference else {
@@ -139,7 +174,7 @@ pub fn restore(
         {
             spec.syntax.insert(entry.pointer.clone(), syntax);
         }
-        let sample = kernel::model::execution::reference::format_value(&entry.sample);
+        let sample = format_value(&entry.sample);
         let shown = entry.reference.to_string();
         let fixed = [&spec.service.as_ref().map(ToString::to_string), &spec.region.as_ref().map(ToString::to_string)];
         if fixed.iter().any(|text| text.as_ref().is_some_and(|text| text.contains(&sample))) {

@@ -78,6 +78,17 @@ pub fn is_target_field(value: &Value) -> bool {
         .is_some_and(|table| table.len() == 2 && table.contains_key("target") && table.contains_key("field"))
 }
 
+/// Returns true if a part of a `join` is or holds a table that is no reference, such as the location of a secret.
+///
+/// Such a part never becomes text here. A secret is read for each call, so that the journal does not get it.
+#[doc(hidden)]
+pub fn is_table_part(part: &Value) -> bool {
+    fn has_table(value: &Value) -> bool {
+        value.is_object() || value.as_array().is_some_and(|items| items.iter().any(has_table))
+    }
+    has_table(part) && Reference::from_value(part).is_none()
+}
+
 fn collect(value: &Value, pointer: String, references: &mut Vec<(String, Reference)>) {
     if let Some(reference) = Reference::from_value(value) {
         references.push((pointer, reference));
@@ -111,6 +122,9 @@ impl fmt::Display for Reference {
             Self::Join(parts) => parts.iter().try_for_each(|part| match (Self::from_value(part), part) {
                 (Some(reference), _) => write!(f, "{reference}"),
                 (None, Value::String(text)) => f.write_str(text),
+                (None, Value::Object(table)) if table.len() == 1 => {
+                    table.iter().try_for_each(|(kind, place)| write!(f, "‹{kind} {}›", format_value(place)))
+                }
                 (None, other) => write!(f, "{other}"),
             }),
             Self::Item(field) => write!(f, "‹item.{field}›"),
@@ -202,13 +216,13 @@ impl JoinBuilder {
     ) -> Result<(), E> {
         for part in parts {
             match Reference::from_value(part) {
-                None if is_target_field(part) => self.push_unresolved(part.clone()),
+                None if is_table_part(part) => self.push_unresolved(part.clone()),
                 None => self.push(format_value(part), part.clone()),
                 Some(Reference::Join(inner)) => self.add(&inner, syntax, lookup)?,
                 Some(reference) => match (lookup(&reference)?, syntax) {
                     (None, _) => self.push_unresolved(part.clone()),
                     // A parent plan passes on its own parameter, whose value is supplied later.
-                    (Some(value), _) if Reference::from_value(&value).is_some() || is_target_field(&value) => {
+                    (Some(value), _) if Reference::from_value(&value).is_some() || is_table_part(&value) => {
                         match Reference::from_value(&value) {
                             Some(Reference::Join(inner)) => self.add(&inner, syntax, lookup)?,
                             _ => self.push_unresolved(value),
@@ -269,7 +283,9 @@ pub fn format_value(value: &Value) -> String {
 /// Formats a value for an action's target line, replacing `‹` and `›`, which mark unresolved references there.
 #[doc(hidden)]
 pub fn format_for_target(value: &Value) -> String {
-    format_value(value).replace('‹', "<").replace('›', ">")
+    // A `join` with a secret stays one.
+    let text = Reference::from_value(value).map_or_else(|| format_value(value), |reference| reference.to_string());
+    text.replace('‹', "<").replace('›', ">")
 }
 
 #[cfg(test)]
@@ -324,6 +340,18 @@ mod tests {
         assert_eq!(resolve(&partial, &mut resolve_rest).unwrap(), json!({ "a": 7, "b": ["p-7-end"] }));
         let mut failing_lookup = |_: &Reference| Err("no".to_owned());
         assert_eq!(resolve(&value, &mut failing_lookup), Err("no".into()));
+    }
+
+    #[test]
+    fn secret_in_join_never_becomes_text() {
+        let secret = json!({ "file": "/etc/password" });
+        let value = json!({ "join": [{ "param": "role" }, ":", { "item": "value" }, secret] });
+        let mut lookup = |reference: &Reference| {
+            Ok(Some(if matches!(reference, Reference::Item(_)) { json!({ "env": "SALT" }) } else { json!("app") }))
+        };
+        let resolved = resolve(&value, &mut lookup).unwrap();
+        assert_eq!(resolved, json!({ "join": ["app", ":", { "env": "SALT" }, secret] }));
+        assert_eq!(format_for_target(&resolved), "app:<env SALT><file /etc/password>");
     }
 
     #[test]

@@ -156,6 +156,11 @@ fn dollar_tag(chars: &[char]) -> Option<String> {
     is_name.then(|| chars[..=end].iter().collect())
 }
 
+/// Returns true if `text` ends between single quotes.
+pub(crate) fn is_in_literal(text: &str) -> bool {
+    matches!(lex_state(text), LexState::Quoted { quote: '\'', escapes: false })
+}
+
 /// Returns true if a value follows `text`, so that `$1` could be used there.
 pub(crate) fn expects_value(text: &str) -> bool {
     match lex_state(text) {

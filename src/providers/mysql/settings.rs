@@ -402,9 +402,11 @@ impl MysqlQuery {
             return reject("a query must start with SELECT, WITH or SHOW", "for a change, add a query as `done_when`");
         }
         // Values are escaped as in standard SQL, which has neither.
-        if self.statement.contains(['`', '#']) || query.contains(['`', '#']) {
+        let has_foreign_syntax =
+            |text: &str| text.match_indices(['`', '#']).any(|(at, _)| !Syntax::is_in_sql_literal(&text[..at]));
+        if has_foreign_syntax(&self.statement) || has_foreign_syntax(query) {
             return reject(
-                "a statement cannot contain a backtick or `#`",
+                "a statement cannot contain a backtick or `#`, except between single quotes",
                 "quote names as \"name\", and pass such values in `parameters`",
             );
         }

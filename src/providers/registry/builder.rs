@@ -4,12 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::expansion::possible_step_actions;
+use super::joined_secrets::with_secrets;
 use super::step_action::StepAction;
 use super::stopped_workers::respecting_stops;
 use crate::registry::touches;
 use crate::sdk::action::router::ASSUMED_TTL;
 use crate::sdk::action::router_check::RouterCheck;
 use crate::sdk::clients::Clients;
+use crate::sdk::sanitize::secrets;
 use crate::sdk::traits::AnyAction;
 use model::execution::action_facts::ActionFacts;
 use model::execution::router_check::checked_route;
@@ -60,18 +62,29 @@ pub fn record_ttl(spec: &ActionSpec, parameters: &[Parameter]) -> Option<Duratio
     }
 }
 
-/// Builds the action of a step. Performs no I/O.
+/// Builds the action of a step. Performs no I/O, except that it reads the secrets in a `join`.
 ///
 /// # Errors
 /// Returns [`BuildError`] if the parameters are invalid.
 pub fn build(spec: &ActionSpec, clients: &Arc<Clients>) -> Result<Box<dyn AnyAction>, BuildError> {
+    let invalid = |reason| BuildError::Invalid { kind: spec.kind.clone(), reason };
+    let spec = &*with_secrets(spec).map_err(|error| invalid(error.to_string()))?;
+    // The reason may quote a value.
+    build_resolved(spec, clients).map_err(|mut error| {
+        let (BuildError::Params(reason) | BuildError::Invalid { reason, .. }) = &mut error;
+        secrets::scrub(reason);
+        error
+    })
+}
+
+fn build_resolved(spec: &ActionSpec, clients: &Arc<Clients>) -> Result<Box<dyn AnyAction>, BuildError> {
+    let invalid = |reason| BuildError::Invalid { kind: spec.kind.clone(), reason };
     let checked = checked_route(spec);
     let config = StepAction::from_spec(checked.as_ref().unwrap_or(spec)).map_err(BuildError::Params)?;
     let clients = match &spec.role {
         Some(role) => Arc::new(clients.acting_as(Some(role))),
         None => clients.clone(),
     };
-    let invalid = |reason| BuildError::Invalid { kind: spec.kind.clone(), reason };
     if checked.is_none() {
         let action = config.build(Arc::clone(&clients)).map_err(invalid)?;
         return Ok(respecting_stops(action, spec, &clients));

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use super::joined_secrets::with_placeholders;
 use super::step_action::StepAction;
 use crate::ActionConfig;
 use model::execution::action_facts::touches_from_target;
@@ -52,7 +53,8 @@ pub fn possible_step_actions(spec: &ActionSpec, parameters: &[Parameter]) -> Res
             };
             Ok(Some(resolved.unwrap_or_else(wildcard)))
         };
-        StepAction::from_spec(&ActionSpec { params: resolve(&spec.params, &mut lookup)?, ..spec.clone() })
+        let params = with_placeholders(resolve(&spec.params, &mut lookup)?);
+        StepAction::from_spec(&ActionSpec { params, ..spec.clone() })
     };
     combinations.iter().map(resolve_action).collect()
 }

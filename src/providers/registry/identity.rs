@@ -9,6 +9,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::expansion::touches;
+use super::joined_secrets::with_secrets;
 use crate::sdk::action::touches::server;
 use crate::sdk::config::SecretText;
 use model::{ActionSpec, ResourceKind, Touch};
@@ -36,6 +37,9 @@ impl TouchedServer {
 /// Returns the PostgreSQL, MySQL and Redis servers that an action changes.
 #[doc(hidden)]
 pub async fn touched_servers(spec: &ActionSpec, deadline: Instant) -> Vec<TouchedServer> {
+    // An action whose secret cannot be read fails by itself.
+    let Ok(spec) = with_secrets(spec) else { return Vec::new() };
+    let spec = &*spec;
     let spelled = touches(spec, &[]);
     // The parameters of `redis.fence` are in the table `redis`, and there in `fence`.
     let path = format!("/{}", spec.kind.as_str().replace('.', "/"));

@@ -13,6 +13,7 @@ pub mod examples;
 mod expansion;
 #[doc(hidden)]
 pub mod identity;
+mod joined_secrets;
 pub mod parts;
 mod probe_config;
 pub mod probes;

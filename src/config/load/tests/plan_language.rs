@@ -30,6 +30,29 @@ fn step<'a>(plan: &'a Plan, name: &str) -> &'a Step {
 }
 
 #[test]
+fn join_takes_a_secret_and_no_other_table() {
+    let step_with = |part: &str| {
+        format!(
+            "[plans.p.steps.s]\nfor_each = [{{ name = 'a', value = {part} }}]\n\
+             http.request = {{ url = 'https://x/', headers.authorization.join = ['Bearer ', {part}, {{ item = 'value' }}] }}"
+        )
+    };
+    let plan = load_plan(&step_with("{ env = 'TOKEN' }"));
+    let spec = plan.steps.iter().find_map(|step| step.work.action()).unwrap();
+    let secret = serde_json::json!({ "env": "TOKEN" });
+    assert_eq!(
+        spec.params["http"]["request"]["headers"]["authorization"]["join"],
+        serde_json::json!(["Bearer ", secret, secret])
+    );
+    for part in ["{ fiel = '/x' }", "{ file = '/x', env = 'X' }", "{ param = 1 }", "[{ env = 'X' }]", "{}"] {
+        let found = errors(&step_with(part));
+        assert!(!found.is_empty() && found.iter().all(|error| error.contains("bad_join")), "{part}: {found:?}");
+    }
+    let found = errors("[plans.p.steps.s]\nexec.run.argv = ['/bin/login', { join = ['--password=', { env = 'X' }] }]");
+    assert!(matches!(&found[..], [error] if error.starts_with("2 secret_in_argument")), "{found:?}");
+}
+
+#[test]
 fn references_are_kept_and_shown_in_target() {
     let plan = load_plan(
         r#"

@@ -324,7 +324,7 @@ fn validate_interpolation(report: &mut Report<'_>, at: &Path, action: &StepActio
                 report.warn("value_in_statement", &at, "a value is written into the statement as text", fix);
                 break;
             }
-            prefix.push_str(&if Reference::from_value(part).is_some() { "x".to_owned() } else { format_value(part) });
+            prefix.push_str(&if part.is_object() { "x".to_owned() } else { format_value(part) });
         }
     }
 }

@@ -2,6 +2,7 @@
 
 mod file_permissions;
 mod hostile_clients;
+mod password_rotation;
 mod roles;
 pub mod sandbox;
 mod secret_canaries;
