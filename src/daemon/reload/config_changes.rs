@@ -1,8 +1,7 @@
-//! Lists the changed settings for the log, and recognizes a truncated file.
+//! Lists the changed settings for the log.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::config::Loaded;
@@ -61,16 +60,7 @@ impl ConfigFingerprint {
         }
     }
 
-    /// Returns a file that is now only a prefix of its previous contents, as a full disk or a failed copy leaves it.
-    pub(crate) fn truncated_file<'a>(&self, new: &'a Self) -> Option<&'a Path> {
-        let is_truncated = |(path, current): &&(PathBuf, String)| {
-            self.files.iter().any(|(old_path, previous)| {
-                old_path == path && previous.len() > current.len() && previous.starts_with(current.as_str())
-            })
-        };
-        if self.settings == new.settings {
-            return None;
-        }
-        new.files.iter().find(is_truncated).map(|(path, _)| path.as_path())
+    pub(super) fn has_same_settings(&self, other: &Self) -> bool {
+        self.settings == other.settings
     }
 }

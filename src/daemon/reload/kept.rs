@@ -6,7 +6,10 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
+use super::config_changes::ConfigFingerprint;
+use super::damage::{Damage, find_damage, truncated_files};
 use crate::config::load::{LoadOptions, Loaded, SourceTexts, load, load_texts, source_files};
+use crate::store::read_ledger;
 use kernel::model::{Mode, Settings};
 use providers::sdk::config::diagnostics::diagnostic::{Diagnostics, Level};
 use providers::sdk::config::{text_file, trust};
@@ -30,30 +33,53 @@ struct Stored {
 pub struct KeptConfig {
     /// `None` if nothing is kept.
     file: Option<PathBuf>,
-    /// The errors of the daemon's own files, if it has started without them.
-    pub(crate) rejection: Option<Diagnostics>,
+    pub(crate) finding: Option<StartFinding>,
     pub(crate) caution: Caution,
+}
+
+/// What a start must report about the daemon's own files.
+#[derive(Debug)]
+pub(crate) enum StartFinding {
+    /// They have errors, so the kept configuration is used.
+    Invalid(Diagnostics),
+    /// One was cut short, so the kept configuration is used.
+    Damaged(Damage),
+    /// They are used. A restart is the way to remove the last service, but a lost file looks the same.
+    LastScenarioRemoved,
 }
 
 #[doc(hidden)]
 impl KeptConfig {
-    /// Loads the daemon's configuration. If that has errors, it loads the one in `file`.
+    /// Loads the daemon's configuration. If that has errors or looks damaged, it loads the one in `file`.
     ///
     /// # Errors
     /// Returns the errors of the daemon's own files, if the kept configuration cannot be used either.
     pub fn load(file: Option<PathBuf>, options: &LoadOptions) -> Result<(Loaded, Self), Diagnostics> {
-        let rejection = match load(options) {
-            Ok(loaded) => return Ok((loaded, Self { file, ..Self::default() })),
-            Err(rejection) => rejection,
-        };
         let kept = file.as_deref().and_then(|file| read(file, options));
-        let Some(loaded) = kept.and_then(|texts| load_texts(options, &texts).ok()) else { return Err(rejection) };
+        let load_kept = || load_texts(options, kept.as_ref()?).ok();
+        let (loaded, finding) = match load(options) {
+            Err(errors) => match load_kept() {
+                Some(previous) => (previous, StartFinding::Invalid(errors)),
+                None => return Err(errors),
+            },
+            Ok(own) => {
+                // A second load takes seconds with thousands of services, so the texts are compared first.
+                let is_suspect = own.settings.scenarios.is_empty()
+                    || kept.as_ref().is_some_and(|kept| truncated_files(kept, &own.texts).next().is_some());
+                let previous = if is_suspect { load_kept() } else { None };
+                let finding = previous.as_ref().and_then(|previous| compare(previous, &own));
+                match (previous, finding) {
+                    (Some(previous), Some(finding @ StartFinding::Damaged(_))) => (previous, finding),
+                    (_, finding) => return Ok((own, Self { file, finding, caution: Caution::default() })),
+                }
+            }
+        };
         let rejected = source_files(&options.file).into_iter().map(|path| {
             let text = text_file::read(&path).ok()?;
             Some((path, text))
         });
         let caution = Caution::between(&loaded.texts, rejected.collect::<Option<SourceTexts>>().as_ref());
-        Ok((loaded, Self { file, rejection: Some(rejection), caution }))
+        Ok((loaded, Self { file, finding: Some(finding), caution }))
     }
 
     /// Keeps the texts of a configuration that is in use. If it cannot, an older one is removed: it is not the last.
@@ -67,6 +93,23 @@ impl KeptConfig {
             let _absent = std::fs::remove_file(file);
             tracing::warn!(file = %file.display(), %error, "no configuration is kept, so a bad one would stop the next start");
         }
+    }
+}
+
+/// Makes the checks of a reload, with the kept configuration as the active one.
+fn compare(kept: &Loaded, own: &Loaded) -> Option<StartFinding> {
+    if ConfigFingerprint::new(kept).has_same_settings(&ConfigFingerprint::new(own)) {
+        return None;
+    }
+    let loses_last_scenario = own.settings.scenarios.is_empty() && !kept.settings.scenarios.is_empty();
+    // A state that cannot be read is reported when the daemon opens it.
+    let is_in_outage = || {
+        let ledger = kept.file.local_state().and_then(|state| read_ledger(&state).ok());
+        ledger.is_some_and(|ledger| ledger.open_incidents().next().is_some())
+    };
+    match find_damage((&kept.texts, &own.texts), loses_last_scenario, is_in_outage) {
+        Some(damage) => Some(StartFinding::Damaged(damage)),
+        None => loses_last_scenario.then_some(StartFinding::LastScenarioRemoved),
     }
 }
 

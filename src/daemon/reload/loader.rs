@@ -1,12 +1,12 @@
 //! Loads a new configuration, and rejects one that looks damaged.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use tokio::sync::mpsc;
 
 use super::config_changes::ConfigFingerprint;
-use super::kept::KeptConfig;
+use super::damage::{Damage, find_damage};
+use super::kept::{KeptConfig, StartFinding};
 use super::watcher::watch;
 use crate::config::load::{LoadOptions, Loaded, SourceTexts, load};
 use crate::config::startup_settings::StartupSettings;
@@ -30,8 +30,8 @@ pub(crate) enum ReloadError {
     /// The process could not start with it.
     #[error(transparent)]
     Start(#[from] StartError),
-    #[error("{} looks truncated, and an incident is open; if this is intended, add a comment at its end", .0.display())]
-    Truncated(PathBuf),
+    #[error(transparent)]
+    Damaged(#[from] Damage),
     #[error("it has no scenario any more, so no outage would be detected; restart failoverd if this is intended")]
     NoScenarios,
 }
@@ -100,8 +100,18 @@ impl ConfigLoader {
 
     /// Keeps the configuration with which the daemon has started, or reports that it is not that of the files.
     pub(crate) fn finish_start(&mut self, driver: &mut EngineDriver) -> Result<(), JournalError> {
-        match self.kept.rejection.take() {
-            Some(diagnostics) => self.report_rejection(&diagnostics.into(), driver)?,
+        match self.kept.finding.take() {
+            Some(StartFinding::Invalid(diagnostics)) => self.report_rejection(&diagnostics.into(), driver)?,
+            Some(StartFinding::Damaged(damage)) => self.report_rejection(&damage.into(), driver)?,
+            Some(StartFinding::LastScenarioRemoved) => {
+                // The page is stored first. After a crash in between it is repeated, and not lost.
+                driver.page(format!(
+                    "{} watches nothing any more: its last service or scenario was removed. If that was not intended, \
+                     restore the files and run `failoverd reload`",
+                    driver.name()
+                ))?;
+                self.kept.store(&self.active.files);
+            }
             None => self.kept.store(&self.active.files),
         }
         driver.set_config_view(&self.view);
@@ -144,16 +154,16 @@ impl ConfigLoader {
     }
 
     fn accept(&mut self, loaded: Loaded, engine: &Engine) -> Result<Accepted, ReloadError> {
-        // A full disk or a failed template leaves an empty file, which is valid on its own.
-        if loaded.settings.scenarios.is_empty() && !engine.settings().scenarios.is_empty() {
-            return Err(ReloadError::NoScenarios);
-        }
         let fingerprint = ConfigFingerprint::new(&loaded);
-        let is_in_outage = engine.ledger().open_incidents().next().is_some();
-        if let Some(file) = self.active.truncated_file(&fingerprint)
-            && is_in_outage
+        let loses_last_scenario = loaded.settings.scenarios.is_empty() && !engine.settings().scenarios.is_empty();
+        let is_in_outage = || engine.ledger().open_incidents().next().is_some();
+        if !self.active.has_same_settings(&fingerprint)
+            && let Some(damage) = find_damage((&self.active.files, &loaded.texts), loses_last_scenario, is_in_outage)
         {
-            return Err(ReloadError::Truncated(file.to_owned()));
+            return Err(damage.into());
+        }
+        if loses_last_scenario {
+            return Err(ReloadError::NoScenarios);
         }
         let changes = self.active.describe_changes(&fingerprint);
         let previous = std::mem::replace(&mut self.active, fingerprint).files;

@@ -1,6 +1,7 @@
 //! Reloads the configuration: detects edits, validates the new files and applies them to the adapters.
 
 mod config_changes;
+mod damage;
 pub(super) mod kept;
 pub(super) mod loader;
 pub(super) mod reloader;

@@ -53,6 +53,47 @@ async fn reload_waits_for_its_result_and_status_shows_what_is_not_loaded() -> Re
 }
 
 #[tokio::test]
+async fn start_rejects_what_a_reload_would_and_the_last_scenario_can_be_removed() -> Result<()> {
+    let shop = Shop::open(ShopOptions { mode: "approve", ..ShopOptions::default() }).await?;
+    let kept = shop.dir().join("accepted.json");
+    let flag = format!("--keep-config={}", kept.display());
+    let start = async || {
+        let daemon = shop.command(&["run", &flag]).start()?;
+        fleet::eventually(SOON, "the daemon", async || shop.run_ok(&["status"]).await).await?;
+        anyhow::Ok(daemon)
+    };
+    let mut main: toml::Table = std::fs::read_to_string(shop.config())?.parse()?;
+    let scenarios: toml::Table = main.remove_entry("scenarios").into_iter().collect();
+    let (fragment, head) = (shop.dir().join("conf.d/shop.toml"), scenarios.to_string());
+    std::fs::create_dir(shop.dir().join("conf.d"))?;
+    std::fs::write(shop.config(), main.to_string())?;
+    std::fs::write(&fragment, format!("{head}[probes.more]\ntcp.address = \"{}\"\n", shop.metrics()))?;
+    let mut daemon = shop.wait_until_up(start().await?).await?;
+    shop.break_api();
+    shop.wait_for_approval_request().await?;
+    let accepted = std::fs::read_to_string(&kept)?;
+
+    for (text, reason) in [("", "has become empty"), (head.as_str(), "an incident is open")] {
+        stop(&mut daemon).await?;
+        std::fs::write(&fragment, text)?;
+        daemon = start().await?;
+        daemon.wait_log(SOON, reason).await?;
+        shop.wait_for_notice("refused its new configuration").await?;
+        assert!(shop.client()?.status().await?.probe(&"more".into()).is_some());
+        assert_eq!(std::fs::read_to_string(&kept)?, accepted);
+    }
+
+    std::fs::remove_file(&fragment)?;
+    assert_contains(&shop.run_failing(2, &["reload"]).await?, &["restart failoverd if this is intended"]);
+    stop(&mut daemon).await?;
+    let _daemon = start().await?;
+    shop.wait_for_notice("watches nothing any more").await?;
+    assert!(shop.client()?.status().await?.scenarios.is_empty());
+    assert!(!std::fs::read_to_string(&kept)?.contains("probes.more"));
+    Ok(())
+}
+
+#[tokio::test]
 async fn daemon_with_a_bad_file_starts_from_the_last_accepted_one() -> Result<()> {
     let shop = Shop::open(ShopOptions::default()).await?;
     let flag = format!("--keep-config={}", shop.dir().join("accepted.json").display());

@@ -58,7 +58,7 @@ async fn world_writable_files_block_start_and_reload() -> Result<()> {
     daemon.reload(SOON, "configuration reloaded").await?;
     // A full disk can leave an empty file, which is valid but would monitor nothing.
     std::fs::write(shop.config(), "")?;
-    daemon.reload(SOON, "it has no scenario any more").await?;
+    daemon.reload(SOON, "has become empty").await?;
     stop(&mut daemon).await
 }
 
