@@ -13,7 +13,7 @@ use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, wait};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep_until};
 
-use super::signals::{SignalAction, Signals};
+use super::signals::{RELAYED_FAILOVER, RELAYED_PAUSE, SUPERVISED, SignalAction, Signals};
 
 /// The time that the child gets to install its own handlers. A signal that it does not handle yet would end it.
 const START_TIME: Duration = Duration::from_millis(500);
@@ -34,7 +34,8 @@ async fn supervise() -> io::Result<ExitCode> {
     let name = arguments.next().unwrap_or_default();
     let program = std::env::current_exe().unwrap_or_else(|_| name.clone().into());
     // In a group of its own, it gets a terminal's Ctrl-C only once. A second one would cut its shutdown short.
-    let child = Pid::from_child(&Command::new(program).arg0(name).args(arguments).process_group(0).spawn()?);
+    let mut command = Command::new(program);
+    let child = Pid::from_child(&command.arg0(name).args(arguments).env(SUPERVISED, "1").process_group(0).spawn()?);
     let started = Instant::now();
     loop {
         while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
@@ -50,8 +51,8 @@ async fn supervise() -> io::Result<ExitCode> {
         let signal = match action {
             SignalAction::Reload => Signal::HUP,
             // The child refuses it too, if it is still starting.
-            SignalAction::Failover | SignalAction::FailoverDuringStart => Signal::USR1,
-            SignalAction::TogglePause => Signal::USR2,
+            SignalAction::Failover | SignalAction::FailoverDuringStart => RELAYED_FAILOVER,
+            SignalAction::TogglePause => RELAYED_PAUSE,
             SignalAction::Shutdown => Signal::TERM,
         };
         sleep_until(started + START_TIME).await;

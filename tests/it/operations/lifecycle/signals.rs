@@ -214,7 +214,20 @@ async fn as_process_one_it_reaps_orphans_and_passes_signals_on() -> Result<()> {
     };
     let first = children(outer.pid())?[0];
     assert!(children(first)?.len() < 6, "{:?}", children(first)?);
-    rustix::process::kill_process(rustix::process::Pid::from_raw(first).expect("a process"), Signal::TERM)?;
+    let send =
+        |pid, signal| rustix::process::kill_process(rustix::process::Pid::from_raw(pid).expect("a process"), signal);
+    // The daemon is the oldest child. It has handled its signal before process 1 gets the same one.
+    let daemon = children(first)?[0];
+    send(daemon, Signal::USR2)?;
+    shop.wait_for_status("the pause", |status| status.paused_by.is_some()).await?;
+    send(first, Signal::USR2)?;
+    // Process 1 passes signals on in order, so the refusal comes after the copy.
+    send(first, Signal::USR1)?;
+    outer.wait_log(SOON, "SIGUSR1: daemon.manual_scenario is not set").await?;
+    assert!(shop.client()?.status().await?.paused_by.is_some(), "one signal to each process counts once");
+    send(first, Signal::USR2)?;
+    shop.wait_for_status("the end of the pause", |status| status.paused_by.is_none()).await?;
+    send(first, Signal::TERM)?;
     assert!(outer.wait_exit(SOON).await?.success());
     assert!(!shop.socket().exists(), "it has shut down in order");
     Ok(())
