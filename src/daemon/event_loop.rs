@@ -180,7 +180,10 @@ impl EventLoop {
                 }
             }
             LoopEvent::VoteRequest(reply) => drop(reply.send(driver.engine().own_votes(driver.now()))),
-            LoopEvent::Renewal(reply) => drop(reply.send(self.voting.renew_certificates(driver.engine().settings()))),
+            LoopEvent::Renewal(reply) => {
+                self.member.iter().for_each(ClusterMember::publish_member_list);
+                drop(reply.send(self.voting.renew_certificates(driver.engine().settings())));
+            }
             // Every member checks readiness, but only the leader notifies.
             LoopEvent::Readiness(notice) => driver.send_as_leader(notice)?,
             LoopEvent::MoveChecked(result) => driver.on_move_checked(*result)?,
@@ -308,7 +311,7 @@ impl EventLoop {
         self.readiness.reconfigure(ReadinessConfig::from_config(loaded));
         self.anchors.reconfigure(loaded.file.audit.clone());
         self.outside_heartbeat.reconfigure(loaded.file.heartbeat.clone());
-        self.member.iter().for_each(|member| member.reconfigure(&loaded.settings));
+        self.member.iter_mut().for_each(|member| member.reconfigure(loaded));
         self.reloader.apply(loaded, &mut self.driver)?;
         let caveat = if is_complete { "" } else { ", except for the certificates: the previous ones stay in use" };
         tracing::info!(hash = %loaded.hash, "configuration reloaded{caveat}; what is running keeps its plan: {changes}");
@@ -325,7 +328,7 @@ impl EventLoop {
     fn apply_roles(&mut self, loaded: &Loaded) -> Result<(), JournalError> {
         self.voting.reconfigure(loaded);
         self.readiness.reconfigure(ReadinessConfig::from_config(loaded));
-        self.member.iter().for_each(|member| member.reconfigure(&loaded.settings));
+        self.member.iter_mut().for_each(|member| member.reconfigure(loaded));
         self.reloader.apply_roles(loaded, &mut self.driver)?;
         tracing::info!("probes and plans follow the new roles of their targets");
         self.driver.publish_status();

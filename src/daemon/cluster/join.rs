@@ -7,6 +7,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::config_drift;
 use super::member::ClusterMember;
+use super::member_list::MemberListSource;
 use crate::config::load::Loaded;
 use crate::config::raw::{File, StateAddress, Vantages};
 use crate::daemon::clock::wall_now;
@@ -47,8 +48,9 @@ pub(crate) async fn open_backend(
         let (journal, authority) = (Box::new(journal), Arc::new(authority));
         return Ok(Backend { journal, authority, member: None, store_events, ballots, vote_requests });
     };
+    let members = MemberListSource::from_file(&loaded.file);
     let (journal, authority, cluster) =
-        etcd::join(&settings, local_member_info(loaded), (journal, authority), event_tx)
+        etcd::join_with_list(&settings, local_member_info(loaded), members.read(), (journal, authority), event_tx)
             .map_err(StartError::system("cannot join the other members"))?;
     let name = &loaded.settings.name;
     if let Some(table) = loaded.file.members.get(name.as_str())
@@ -60,7 +62,8 @@ pub(crate) async fn open_backend(
         (ballots, vote_requests) = (Some((server, publisher)), requests);
     }
     tracing::info!(endpoints = ?settings.endpoints, prefix = settings.prefix, "cluster member: it starts as a follower");
-    let (journal, authority, member) = (Box::new(journal), Arc::new(authority), Some(ClusterMember::new(cluster)));
+    let (journal, authority, member) =
+        (Box::new(journal), Arc::new(authority), Some(ClusterMember::new(cluster, members)));
     Ok(Backend { journal, authority, member, store_events, ballots, vote_requests })
 }
 

@@ -8,11 +8,13 @@ use tokio::sync::watch;
 
 use super::clock_warnings::ClockWarnings;
 use super::config_drift::DriftDetector;
+use super::member_list::MemberListSource;
 use super::roster::Roster;
 use super::succession::Succession;
 use super::{clock_warnings, config_drift, standalone};
 use crate::api::auth::caller::{Identity, identify_token};
 use crate::api::auth::peer::Gate;
+use crate::config::Loaded;
 use crate::daemon::driver::EngineDriver;
 use crate::daemon::handle::ReplySender;
 use crate::daemon::readiness::monitor::ReadinessMonitor;
@@ -22,13 +24,14 @@ use crate::vantage::wire;
 use kernel::journal::cluster::adopt::next_term;
 use kernel::model::access::{Role, display_name, token_name};
 use kernel::model::token::Token;
-use kernel::model::{AlertCause, AlertKey, Settings, Term, VantageId};
+use kernel::model::{AlertCause, AlertKey, RefusalCode, Term, VantageId};
 use kernel::{EngineEvent, Membership, OperatorCommand, Refusal, StepDownReason};
 use providers::sdk::traits::JournalError;
 
 /// This daemon as a member of a cluster.
 pub(crate) struct ClusterMember {
     cluster: Cluster,
+    members: MemberListSource,
     /// Shared with the status publisher.
     roster: watch::Sender<Roster>,
     /// The store's term at this member's last election. The journal's term is higher after a restore.
@@ -43,10 +46,11 @@ pub(crate) struct ClusterMember {
 }
 
 impl ClusterMember {
-    pub(super) fn new(cluster: Cluster) -> Self {
+    pub(super) fn new(cluster: Cluster, members: MemberListSource) -> Self {
         Self {
             roster: watch::Sender::new(Roster::new(cluster.peers())),
             cluster,
+            members,
             elected_term: Term(0),
             deferred_term: None,
             readable_format: None,
@@ -64,9 +68,19 @@ impl ClusterMember {
         self.roster.subscribe()
     }
 
-    /// Publishes the hashes of a new configuration to the other members.
-    pub(crate) fn reconfigure(&self, settings: &Settings) {
-        self.cluster.set_config_hashes(config_drift::section_hashes(settings));
+    /// Publishes the hashes and the members of a new configuration to the other members.
+    pub(crate) fn reconfigure(&mut self, loaded: &Loaded) {
+        self.cluster.set_config_hashes(config_drift::section_hashes(&loaded.settings));
+        let members = MemberListSource::from_file(&loaded.file);
+        if members.lists(self.cluster.local_name()) {
+            self.members = members;
+        }
+        self.publish_member_list();
+    }
+
+    /// Publishes the members, with the authorities that the files have now.
+    pub(crate) fn publish_member_list(&self) {
+        self.cluster.set_member_list(self.members.read());
     }
 
     /// Revokes the lease, so that no member waits for it to expire.
@@ -313,6 +327,11 @@ impl ClusterMember {
         role: Role,
         command: OperatorCommand,
     ) -> Result<Option<Reply>, JournalError> {
+        if driver.is_follower()
+            && let Some(message) = self.cluster.exclusion()
+        {
+            return Ok(Some(Err(Refusal { code: RefusalCode::NotLeading.as_str().to_owned(), message })));
+        }
         if let OperatorCommand::HandOver { to: Some(successor) } = &command
             && let Some(reason) = self.ineligibility_reason(driver, poller, successor)
         {
@@ -361,7 +380,7 @@ impl ClusterMember {
     ) -> Option<BoxFuture<'static, Reply>> {
         let Membership::Follows { leader: Some(leader) } = driver.engine().membership() else { return None };
         let id = wire::random_id()?;
-        if leader == driver.name() {
+        if leader == driver.name() || self.cluster.exclusion().is_some() {
             return None;
         }
         tracing::info!(%by, %leader, "a command is forwarded");

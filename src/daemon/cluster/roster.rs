@@ -95,7 +95,8 @@ impl Roster {
         let (leader, term) = match membership {
             Membership::Alone => (None, None),
             Membership::Apart => (Some(local_name.clone()), None),
-            Membership::Follows { leader } => (leader.clone(), None),
+            // A member that follows does not lead, even while etcd still has its key.
+            Membership::Follows { leader } => (leader.clone().filter(|leader| leader != local_name), None),
             Membership::Leads { term } => (Some(local_name.clone()), Some(*term)),
         };
         let to_view = |info: &MemberInfo| MemberView {

@@ -5,6 +5,7 @@ use std::sync::{Arc, MutexGuard};
 
 use tokio_util::sync::CancellationToken;
 
+use super::membership::MemberList;
 use super::messages::{MemberRequest, Reply};
 use super::peer_state::PeerState;
 use super::requests;
@@ -56,6 +57,21 @@ impl Cluster {
     /// Sets the configuration hashes that this member publishes.
     pub fn set_config_hashes(&self, hashes: BTreeMap<String, String>) {
         *lock(&self.shared.config_hashes) = hashes;
+    }
+
+    /// Returns the name under which this daemon has joined.
+    pub(crate) fn local_name(&self) -> &VantageId {
+        &self.shared.local_member.name
+    }
+
+    /// Sets what this daemon's configuration says of the cluster.
+    pub(crate) fn set_member_list(&self, list: MemberList) {
+        *lock(&self.shared.member_list) = list;
+    }
+
+    /// Returns the reason, if the journal belongs to a cluster that does not count this daemon as a member.
+    pub(crate) fn exclusion(&self) -> Option<String> {
+        lock(&self.shared.exclusion).clone()
     }
 
     /// Forwards a command to the leader and waits for the result.

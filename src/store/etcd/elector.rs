@@ -8,10 +8,12 @@ use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
 
+use super::admission::{Admission, NotAMember, Standing};
 use super::client::keys::Keys;
 use super::client::{EtcdClient, EtcdError};
 use super::cluster::Cluster;
 use super::journal::{EtcdAuthority, EtcdJournal};
+use super::membership::MemberList;
 use super::repair::restore_missing_records;
 use super::replication::{ReplicationError, parse_tail_seq};
 use super::shared::{ResignRequest, Shared, now};
@@ -38,6 +40,19 @@ use kernel::model::{MonoTime, Term, VantageId};
 pub fn join(
     settings: &EtcdSettings,
     local_member: MemberInfo,
+    store: (SqliteJournal, SqliteAuthority),
+    events: mpsc::Sender<ClusterEvent>,
+) -> std::io::Result<(EtcdJournal, EtcdAuthority, Cluster)> {
+    let names = settings.members.iter().chain([&local_member.name]);
+    let list = MemberList { urls: names.map(|name| (name.clone(), String::new())).collect(), ..MemberList::default() };
+    join_with_list(settings, local_member, list, store, events)
+}
+
+/// Like [`join`], for a caller that knows the members' addresses and authorities.
+pub(crate) fn join_with_list(
+    settings: &EtcdSettings,
+    local_member: MemberInfo,
+    member_list: MemberList,
     (journal, authority): (SqliteJournal, SqliteAuthority),
     events: mpsc::Sender<ClusterEvent>,
 ) -> std::io::Result<(EtcdJournal, EtcdAuthority, Cluster)> {
@@ -68,6 +83,8 @@ pub fn join(
         config_hashes: Mutex::new(local_member.decides.clone()),
         local_member,
         members: settings.members.clone(),
+        member_list: Mutex::new(member_list),
+        exclusion: Mutex::default(),
         resign_request: Mutex::default(),
         wake: Notify::new(),
     });
@@ -109,6 +126,7 @@ struct Elector {
     /// This member has every record written before this time.
     caught_up_at: Option<MonoTime>,
     trimmer: Trimmer,
+    admission: Admission,
 }
 
 /// The reason why an election round failed.
@@ -125,6 +143,8 @@ enum ElectionError {
     StandalonePeer(VantageId),
     /// A process that started earlier has the same name.
     DuplicateName(VantageId),
+    /// The journal belongs to a cluster that does not list this daemon.
+    NotAMember(NotAMember),
 }
 
 impl From<EtcdError> for ElectionError {
@@ -144,6 +164,7 @@ impl std::fmt::Display for ElectionError {
         match self {
             Self::Replication(reason) => reason.fmt(f),
             Self::Unproven(reason) => reason.fmt(f),
+            Self::NotAMember(reason) => reason.fmt(f),
             Self::StandalonePeer(name) => write!(
                 f,
                 "{name} has led without the cluster, and has to reach etcd before anybody else leads. If it cannot, stop it"
@@ -181,11 +202,14 @@ impl Elector {
             last_read: (now(), Duration::ZERO),
             caught_up_at: None,
             trimmer: Trimmer::default(),
+            admission: Admission::default(),
         }
     }
 
     async fn run(&mut self, stop: &CancellationToken) {
         let interval = lock(&self.shared.lease).renewal_interval();
+        // The engine begins with the journal's last leader, which may be long gone.
+        self.report_leader(None).await;
         loop {
             let round = self.run_round();
             let error = tokio::select! {
@@ -244,6 +268,7 @@ impl Elector {
                         ElectionError::Unproven(UnverifiedJournal::Empty { .. })
                             | ElectionError::Replication(ReplicationError::Trimmed)
                             | ElectionError::StandalonePeer(_)
+                            | ElectionError::NotAMember(_)
                     );
                 let should_wait = is_transient && now().since(self.last_success) < self.shared.ttl;
                 let message = reason.to_string();
@@ -253,8 +278,8 @@ impl Elector {
                     .reported_error
                     .as_ref()
                     .is_some_and(|reported| (is_unreachable && !is_full) || *reported == message);
-                if !should_wait && is_unreachable && !is_full {
-                    // The last known leader cannot be reached through etcd anymore.
+                if !should_wait {
+                    // This member no longer sees whether the last known leader still leads.
                     self.report_leader(None).await;
                 }
                 if !should_wait && !is_reported {
@@ -271,6 +296,13 @@ impl Elector {
     }
 
     async fn run_round(&mut self) -> Result<(), ElectionError> {
+        // A new lease registers this daemon, which would displace a member of the same name.
+        while self.lease.is_none() {
+            let snapshot = fetch_snapshot(&self.shared.remote, &self.shared.keys).await?;
+            if self.admit(&snapshot).await? {
+                break;
+            }
+        }
         let (lease, renewed_at) = self.renew().await?;
         self.resign_if_requested().await?;
         // Read this before the snapshot, because the journal grows meanwhile.
@@ -287,6 +319,10 @@ impl Elector {
                 requests::resign(&self.shared, Term(leader.create_revision.unsigned_abs()), None).await?;
             }
             return Err(ElectionError::DuplicateName(local_info.name));
+        }
+        if !self.admit(&snapshot).await? {
+            self.shared.wake.notify_one();
+            return Ok(());
         }
         if !snapshot.members.contains(&local_info) {
             requests::register_member(&self.shared, &local_info, lease).await?;
@@ -341,18 +377,40 @@ impl Elector {
                 let name = VantageId::from(&*String::from_utf8_lossy(&leader.value));
                 self.step_down(&format!("{name} is the elected leader")).await;
                 self.catch_up(&snapshot).await?;
-                self.report_leader(Some(name)).await;
+                self.report_leader(if snapshot.is_leader_stale { None } else { Some(name) }).await;
                 // Detect a restore immediately, while the new Raft log is still short.
                 restore_marker::was_restored(&self.shared, &snapshot).await?;
             }
             None => {
                 self.step_down("the cluster has ended the lease").await;
+                self.report_leader(None).await;
                 if self.verify_or_repair(&snapshot).await? && self.peers_allow_campaign(&snapshot, &local_info)? {
                     self.campaign(&snapshot, lease).await?;
                 }
             }
         }
         Ok(())
+    }
+
+    /// Returns true if this daemon is a member of the journal's cluster, and false if that must be read again. A daemon
+    /// that is none gives up its lease, and with it the lead.
+    async fn admit(&mut self, snapshot: &ClusterSnapshot) -> Result<bool, ElectionError> {
+        let reason = match self.admission.check(&self.shared, snapshot).await? {
+            Standing::Member => {
+                *lock(&self.shared.exclusion) = None;
+                return Ok(true);
+            }
+            Standing::Undecided => return Ok(false),
+            Standing::Outsider(reason) => reason,
+        };
+        *lock(&self.shared.exclusion) = Some(reason.to_string());
+        self.step_down("the other members no longer list it").await;
+        self.report_leader(None).await;
+        self.report_members(&ClusterSnapshot::default()).await;
+        if let Some((id, _)) = self.lease.take() {
+            self.shared.remote.revoke(id).await?;
+        }
+        Err(ElectionError::NotAMember(reason))
     }
 
     /// Returns true if a leaderless store holds every record that was acted on. Returns false if it was just repaired
@@ -366,7 +424,6 @@ impl Elector {
             self.emit(ClusterEvent::PutBack { first, last }).await;
         } else {
             let end_seq = self.catch_up(snapshot).await?;
-            self.report_leader(None).await;
             verify_journal(end_seq, &shared.members, &replica_lengths).map_err(ElectionError::Unproven)?;
             if !is_restored {
                 return Ok(true);

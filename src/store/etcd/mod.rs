@@ -13,10 +13,12 @@
 //! own thread, so nothing that blocks the daemon delays a renewal.
 
 mod ability;
+mod admission;
 mod client;
 mod cluster;
 mod elector;
 mod journal;
+mod membership;
 mod messages;
 mod peer_state;
 mod repair;
@@ -34,7 +36,9 @@ pub use client::settings::{EtcdSettings, EtcdTls};
 pub use client::{EndpointState, EtcdError, inspect};
 pub use cluster::Cluster;
 pub use elector::join;
+pub(crate) use elector::join_with_list;
 pub use journal::{EtcdAuthority, EtcdJournal};
+pub(crate) use membership::MemberList;
 pub use messages::{ClusterEvent, MemberInfo, MemberPayload, MemberRequest, Reply};
 pub use peer_state::{MemberReport, PeerState};
 pub use replication::JOURNAL_SCHEMA;

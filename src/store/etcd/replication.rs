@@ -27,7 +27,7 @@ pub(super) enum ReplicationError {
     Trimmed,
     /// The journal in etcd does not continue this member's replica.
     #[error(
-        "the journal in the cluster is not the one that this member has a copy of: record {seq}: {reason}; was the cluster set back to an older copy, or recreated? No member leads until this is repaired. The newest copy is put back once all of [members] run. If it is not, restore etcd from a newer backup. Do not delete the copies"
+        "the journal in the cluster is not the one that this member has a copy of: record {seq}: {reason}; was the cluster set back to an older copy, or recreated? There is no leader until this is repaired. The newest copy is put back once all of [members] run. If it is not, restore etcd from a newer backup. Do not delete the copies"
     )]
     Diverged {
         /// Sequence number at which they diverge.

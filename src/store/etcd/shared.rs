@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 use super::ability::Ability;
 use super::client::EtcdClient;
 use super::client::keys::Keys;
+use super::membership::MemberList;
 use super::messages::MemberInfo;
 use super::standalone_journal::StandaloneJournal;
 use crate::store::chain::Tail;
@@ -35,6 +36,10 @@ pub(super) struct Shared {
     pub(super) local_member: MemberInfo,
     pub(super) config_hashes: Mutex<BTreeMap<String, String>>,
     pub(super) members: Vec<VantageId>,
+    /// What this daemon's configuration says of the cluster.
+    pub(super) member_list: Mutex<MemberList>,
+    /// The reason that the cluster does not count this daemon as a member.
+    pub(super) exclusion: Mutex<Option<String>>,
     pub(super) resign_request: Mutex<ResignRequest>,
     pub(super) wake: Notify,
     pub(super) keep_records: u64,

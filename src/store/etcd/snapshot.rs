@@ -28,6 +28,10 @@ pub(super) struct ClusterSnapshot {
     pub trimmed: u64,
     /// The marker key used to detect a restore.
     pub mark: Option<KeyValue>,
+    /// The key that says which daemons the journal belongs to.
+    pub cluster: Option<KeyValue>,
+    /// True if the leader key was left by a process that has since been restarted, or has lost its lease.
+    pub is_leader_stale: bool,
     /// The live members.
     pub members: Vec<MemberInfo>,
     /// The pending forwarded requests.
@@ -35,6 +39,10 @@ pub(super) struct ClusterSnapshot {
 }
 
 impl ClusterSnapshot {
+    pub(super) fn leader_name(&self) -> Option<VantageId> {
+        self.leader.as_ref().map(|leader| VantageId::from(&*String::from_utf8_lossy(&leader.value)))
+    }
+
     /// Returns the number of records that each member reports having.
     pub(super) fn replica_lengths(&self) -> BTreeMap<VantageId, u64> {
         self.members.iter().map(|member| (member.name.clone(), member.records)).collect()
@@ -57,6 +65,7 @@ pub(super) async fn fetch_snapshot(remote: &EtcdClient, keys: &Keys) -> Result<C
             Op::get_prefix(keys.requests(), MAX_REQUESTS),
             Op::get(keys.trimmed()),
             Op::get(keys.restore_marker()),
+            Op::get(keys.cluster()),
         ],
     );
     let response = remote.txn(reads).await?;
@@ -67,8 +76,25 @@ pub(super) async fn fetch_snapshot(remote: &EtcdClient, keys: &Keys) -> Result<C
     let schema =
         schema.map(|key| std::str::from_utf8(&key.value).ok().and_then(|text| text.parse().ok()).unwrap_or(u32::MAX));
     // Values that do not parse come from another version and are ignored.
-    let members = next().iter().filter_map(|key| serde_json::from_slice(&key.value).ok()).collect();
+    let member_keys = next();
+    let is_leader_stale = leader.as_ref().is_some_and(|leader| {
+        let own_key = keys.member(&String::from_utf8_lossy(&leader.value));
+        member_keys.iter().any(|member| member.key == own_key.as_bytes() && member.lease != leader.lease)
+    });
+    let members = member_keys.iter().filter_map(|key| serde_json::from_slice(&key.value).ok()).collect();
     let requests = next().iter().filter_map(|key| serde_json::from_slice(&key.value).ok()).collect();
     let trimmed = next().pop().and_then(|key| super::replication::parse_tail_seq(&key.value)).unwrap_or(0);
-    Ok(ClusterSnapshot { leader, heir: successor, tail, schema, trimmed, mark: next().pop(), members, asked: requests })
+    let (mark, cluster) = (next().pop(), next().pop());
+    Ok(ClusterSnapshot {
+        leader,
+        heir: successor,
+        tail,
+        schema,
+        trimmed,
+        mark,
+        cluster,
+        is_leader_stale,
+        members,
+        asked: requests,
+    })
 }

@@ -89,6 +89,62 @@ async fn cluster_init_can_use_existing_etcd() -> Result<()> {
     Ok(())
 }
 
+/// Staging has a member with a name of its own, and one that is named like one of production's.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn second_cluster_stays_out_and_a_new_member_gets_in() -> Result<()> {
+    let (production, staging, etcd) = (tempfile::tempdir()?, tempfile::tempdir()?, Etcd::start(1).await?);
+    let (production, staging) = (production.path(), staging.path());
+    let [high, low] = port()?.to_be_bytes();
+    let endpoint = format!("127.0.0.1:{}", etcd.port(0));
+    let program = |dir: &Path| Failoverd::new(env!("CARGO_BIN_EXE_failoverd")).dir(dir);
+    let on = |dir: &Path, name: &str| program(dir).args(["--config", &format!("cluster/{name}/failoverd.toml")]);
+    for (dir, members) in [(production, "a=NET.1,b=NET.2,c=NET.3"), (staging, "a=NET.4,x=NET.5")] {
+        let members = members.replace("NET", &format!("127.{high}.{low}"));
+        let init = program(dir).args(["cluster", "init", "--members", &members, "--etcd", &endpoint]);
+        ensure!(init.run(WAIT_TIMEOUT).await?.status.success());
+        members.split(',').try_for_each(|member| install_in_place(dir, &member[..1]).map(drop))?;
+    }
+    let wait_for = async |dir: &Path, name: &str, command: &str, expected: &str| {
+        eventually(WAIT_TIMEOUT, expected, async || {
+            let output = on(dir, name).arg(command).run(WAIT_TIMEOUT).await?;
+            ensure!(output.stdout.contains(expected) || output.stderr.contains(expected), "{output:?}");
+            Ok(())
+        })
+        .await
+    };
+    // Production begins without c, which is the last table of each file.
+    let file = |name: &str| production.join(format!("cluster/{name}/conf.d/cluster.toml"));
+    let whole = fs::read_to_string(file("a"))?;
+    let mut running = Vec::new();
+    for name in ["a", "b"] {
+        let text = fs::read_to_string(file(name))?.replace("vantages = 2", "vantages = 1");
+        fs::write(file(name), text.split_once("[members.\"c\"]").context("its table")?.0)?;
+        running.push(on(production, name).arg("run").start()?);
+    }
+    wait_for(production, "a", "members", " leads ").await?;
+
+    for (dir, name) in [(staging, "a"), (staging, "x"), (production, "c")] {
+        running.push(on(dir, name).arg("run").start()?);
+        wait_for(dir, name, "pause", "/failoverd-a").await?;
+        wait_for(dir, name, "members", "There is no leader").await?;
+    }
+    let status = on(production, "a").args(["status", "--json"]).run(WAIT_TIMEOUT).await?;
+    let status: serde_json::Value = serde_json::from_str(&status.stdout)?;
+    ensure!(status["paused_by"].is_null(), "{status}");
+    let keys = etcd.ctl(&["get", "--prefix", "--keys-only", "/failoverd/members/"]).await?;
+    ensure!(keys.split_whitespace().eq(["/failoverd/members/a", "/failoverd/members/b"]), "{keys}");
+
+    ensure!(running[0].terminate(WAIT_TIMEOUT).await?.success());
+    fs::write(file("a"), whole)?;
+    running[0] = on(production, "a").arg("run").start()?;
+    eventually(WAIT_TIMEOUT, "the new member to forward a command", async || {
+        let output = on(production, "c").arg("pause").run(WAIT_TIMEOUT).await?;
+        ensure!(output.status.success(), "{output:?}");
+        Ok(())
+    })
+    .await
+}
+
 /// Adapts the files that `cluster init` wrote for a member to run in place, and returns their directory.
 fn install_in_place(dir: &Path, name: &str) -> Result<String> {
     let member_dir = dir.join("cluster").join(name).display().to_string();
@@ -152,6 +208,27 @@ async fn dead_or_duplicate_member_never_becomes_leader() -> Result<()> {
     wait_for_notice(&cluster, "give each machine its own `daemon.name`").await?;
     ensure!(cluster.wait_for_leader().await? == leader);
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn last_leader_is_not_named_while_none_leads() -> Result<()> {
+    let mut cluster = start_cluster(&[]).await?;
+    (0..3).for_each(|member| cluster.kill9(member));
+    cluster.etcd.ctl(&["del", "--prefix", "/shop/"]).await?;
+    for member in 0..2 {
+        cluster.start_member(member, None)?;
+    }
+    for member in 0..2 {
+        let has_trouble = |status: &kernel::report::view::StatusView| {
+            ensure!(status.members.as_ref().is_some_and(|members| members.trouble.is_some()));
+            Ok(())
+        };
+        cluster.wait_for_status(member, "the empty store to be reported", has_trouble).await?;
+        let view = cluster.membership(member).await?;
+        ensure!(view.leader.is_none() && view.members.iter().all(|member| !member.leads), "{view:?}");
+    }
+    cluster.start_member(2, None)?;
+    cluster.wait_for_leader().await.map(drop)
 }
 
 #[tokio::test]

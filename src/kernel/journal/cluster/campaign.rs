@@ -49,23 +49,23 @@ impl fmt::Display for UnverifiedJournal {
         match self {
             Self::SetBack { member, records, end } => write!(
                 f,
-                "the journal in the cluster has {end} records, and {member} has a copy of {records}: was the cluster set back to an older copy, or recreated? No member leads until this is repaired. The newest copy is put back once all of [members] run. If it is not, restore etcd from a newer backup. Do not delete the copies"
+                "the journal in the cluster has {end} records, and {member} has a copy of {records}: was the cluster set back to an older copy, or recreated? There is no leader until this is repaired. The newest copy is put back once all of [members] run. If it is not, restore etcd from a newer backup. Do not delete the copies"
             ),
             Self::Restored { silent } if silent.is_empty() => f.write_str(
-                "etcd was restored from a snapshot. Keep all of [members] running: one of them leads after three times `etcd.ttl`",
+                "etcd was restored from a snapshot. Keep all of [members] running: one of them takes the lead after three times `etcd.ttl`",
             ),
             Self::Restored { silent } => {
                 let silent = silent.iter().map(VantageId::as_str).collect::<Vec<_>>().join(", ");
                 write!(
                     f,
-                    "etcd was restored from a snapshot, and may lack what {silent} did. A member leads once all of [members] run: start {silent}. If that is impossible, check by hand what was failed over, then remove it from [members] and restart"
+                    "etcd was restored from a snapshot, and may lack what {silent} did. There is a leader once all of [members] run: start {silent}. If that is impossible, check by hand what was failed over, then remove it from [members] and restart"
                 )
             }
             Self::Empty { silent } => {
                 let silent: Vec<&str> = silent.iter().map(VantageId::as_str).collect();
                 write!(
                     f,
-                    "the journal in the cluster is empty: new, or wiped? No member leads until each has confirmed that it has no copy either; no response yet from: {}. Start the missing members, or remove them from [members] and restart",
+                    "the journal in the cluster is empty: new, or wiped? There is no leader until each member has confirmed that it has no copy either; no response yet from: {}. Start the missing members, or remove them from [members] and restart",
                     silent.join(", ")
                 )
             }

@@ -37,6 +37,11 @@ impl Keys {
         format!("{}/mark", self.prefix)
     }
 
+    /// Key that says which daemons the journal belongs to.
+    pub(crate) fn cluster(&self) -> String {
+        format!("{}/cluster", self.prefix)
+    }
+
     /// Key that holds the journal schema version.
     pub(crate) fn schema(&self) -> String {
         format!("{}/schema", self.prefix)
