@@ -7,5 +7,6 @@ mod pairs;
 mod patroni;
 mod protection;
 mod sentinel;
+mod twin;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_failoverd");
