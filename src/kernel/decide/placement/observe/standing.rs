@@ -8,7 +8,7 @@ use crate::detect::detector::Detector;
 use crate::journal::state::run::RunLedger;
 use crate::model::response::service_roles::{Consent, PendingReason};
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{EffectKind, Epoch};
+use crate::model::{EffectKind, Epoch, OffsetUnit};
 
 pub(super) fn standing(
     inputs: Inputs<'_>,
@@ -53,7 +53,15 @@ pub(super) fn is_move_disputed(inputs: Inputs<'_>, observed: Observed<'_>, direc
 }
 
 /// True if the former primary has been promoted again, further along the log than its successor.
+///
+/// MySQL counts the transactions of each server separately, so the positions of two promotions need not be on one scale.
+/// But there the epoch of a promotion is its first transaction. A server with a lower epoch has not received that, and so
+/// has not followed its successor (`mysql_gives_the_same_answers_as_its_twin`).
 fn was_promoted_later(source: &Detector, target: &Detector) -> bool {
+    let counts_transactions = target.facts.as_ref().is_some_and(|facts| facts.offset_unit == OffsetUnit::Transactions);
+    if counts_transactions && target.epoch().zip(source.epoch()).is_some_and(|(target, source)| target < source) {
+        return false;
+    }
     let promoted_at = |detector: &Detector| detector.facts.as_ref()?.promoted_at;
     promoted_at(source).zip(promoted_at(target)).is_some_and(|(source, target)| target > source)
 }
