@@ -4,6 +4,7 @@ pub(crate) mod actions;
 pub mod client;
 pub(crate) mod command_settings;
 pub(crate) mod description;
+mod directives;
 mod epoch;
 mod managed;
 mod part;

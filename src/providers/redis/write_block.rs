@@ -1,6 +1,7 @@
-//! Blocks writes on a master with `min-replicas-to-write`, and makes changes of role survive a restart.
+//! Blocks writes on a master with `min-replicas-to-write`.
 //!
-//! The block adds [`BLOCK`] to the configured number, so lifting it restores that number without any stored state.
+//! The block adds [`BLOCK`] to the configured number, so lifting it restores that number without any stored state. It adds
+//! twice as much if `min-replicas-max-lag` is 0, which turns the number off and has to be raised for the block.
 //! <https://redis.io/docs/latest/operate/oss_and_stack/management/replication/#allow-writes-only-with-n-attached-replicas>
 
 use std::time::Instant;
@@ -8,34 +9,21 @@ use std::time::Instant;
 use redis::aio::MultiplexedConnection;
 use redis::cmd;
 
-use super::client::{execute, query};
+use super::client::query;
+use super::directives::Directive::{MaxLag, MinReplicas};
 use super::replication::info_field;
 use crate::redis::reprotect::sync_hold;
 use crate::sdk::clients::{Failure, FailureKind};
-use crate::sdk::failure::WriteFailure;
 use crate::sdk::traits::{ActionContext, ActionResult};
 
 /// More replicas than any master has.
 pub(super) const BLOCK: u64 = 1_000_000;
-/// The number of replicas without which a master refuses writes.
-pub(super) const MIN_REPLICAS: &str = "min-replicas-to-write";
-/// The lag in seconds up to which a replica counts. Zero turns [`MIN_REPLICAS`] off.
-pub(super) const MAX_LAG: &str = "min-replicas-max-lag";
+pub(super) const MIN_REPLICAS: &str = MinReplicas.name();
 const DEFAULT_MAX_LAG: u64 = 10;
 
 /// True if `INFO replication` shows that [`MIN_REPLICAS`] is in effect, with whatever number.
 pub(super) fn requires_replicas(info: &str) -> bool {
     info_field(info, "min_slaves_good_slaves").is_some()
-}
-
-pub(super) async fn read_setting(
-    connection: &mut MultiplexedConnection,
-    name: &str,
-    deadline: Instant,
-) -> Result<u64, Failure> {
-    let reply: Vec<String> = query(connection, cmd("CONFIG").arg("GET").arg(name), deadline).await?;
-    let value = reply.get(1).and_then(|value| value.parse().ok());
-    value.ok_or_else(|| Failure::refused(format!("redis: the server has no setting {name}")))
 }
 
 /// True if the block is in place.
@@ -44,7 +32,7 @@ pub(super) async fn is_set(connection: &mut MultiplexedConnection, deadline: Ins
     if !requires_replicas(&info) {
         return Ok(false);
     }
-    match read_setting(connection, MIN_REPLICAS, deadline).await {
+    match MinReplicas.read(connection, deadline).await {
         Ok(required) => Ok(required >= BLOCK),
         // A user who may not use CONFIG cannot have set the block.
         Err(failure) if matches!(failure.kind, FailureKind::Denied | FailureKind::Refused) => Ok(false),
@@ -52,17 +40,9 @@ pub(super) async fn is_set(connection: &mut MultiplexedConnection, deadline: Ins
     }
 }
 
-pub(super) async fn write_setting(
-    context: &ActionContext,
-    connection: &mut MultiplexedConnection,
-    name: &str,
-    value: u64,
-    deadline: Instant,
-) -> ActionResult<()> {
-    let command = cmd("CONFIG").arg("SET").arg(name).arg(value).to_owned();
-    let permit = context.acquire_permit()?;
-    execute(permit, connection, &command, deadline).await?;
-    Ok(())
+/// True if a value of [`MIN_REPLICAS`] is a block on a server whose owner has turned that setting off.
+pub(super) fn was_turned_off(required: u64) -> bool {
+    required / BLOCK == 2
 }
 
 /// Sets the block, unless it is in place.
@@ -71,13 +51,12 @@ pub(super) async fn set(
     connection: &mut MultiplexedConnection,
     deadline: Instant,
 ) -> ActionResult<()> {
-    let required = read_setting(connection, MIN_REPLICAS, deadline).await?;
-    if read_setting(connection, MAX_LAG, deadline).await? == 0 {
-        // The configured number had no effect, and must have none after the block.
-        write_setting(context, connection, MIN_REPLICAS, BLOCK, deadline).await?;
-        write_setting(context, connection, MAX_LAG, DEFAULT_MAX_LAG, deadline).await
+    let required = MinReplicas.read(connection, deadline).await?;
+    if MaxLag.read(connection, deadline).await? == 0 {
+        MinReplicas.write(context, connection, required % BLOCK + 2 * BLOCK, deadline).await?;
+        MaxLag.write(context, connection, DEFAULT_MAX_LAG, deadline).await
     } else if required < BLOCK {
-        write_setting(context, connection, MIN_REPLICAS, required + BLOCK, deadline).await
+        MinReplicas.write(context, connection, required + BLOCK, deadline).await
     } else {
         Ok(())
     }
@@ -93,24 +72,15 @@ pub(super) async fn lift(
         return Ok(());
     }
     sync_hold::lift(context, connection, deadline).await?;
-    let required = read_setting(connection, MIN_REPLICAS, deadline).await?;
-    write_setting(context, connection, MIN_REPLICAS, required % BLOCK, deadline).await
-}
-
-/// Writes the running settings to the server's configuration file, as Sentinel does after a failover. Returns a note
-/// for the evidence, which is empty if it succeeded. The change itself is in effect either way.
-pub(super) async fn rewrite_config(
-    context: &ActionContext,
-    connection: &mut MultiplexedConnection,
-    deadline: Instant,
-) -> String {
-    let command = cmd("CONFIG").arg("REWRITE").to_owned();
-    let write = match context.acquire_permit() {
-        Ok(permit) => execute(permit, connection, &command, deadline),
-        Err(denied) => return format!("; a restart undoes this: {denied}"),
-    };
-    match write.await {
-        Ok(_) => String::new(),
-        Err(WriteFailure(failure)) => format!("; a restart undoes this: {failure}"),
+    let blocked = MinReplicas.read(connection, deadline).await?;
+    let mut required = blocked % BLOCK;
+    if was_turned_off(blocked) {
+        match MaxLag.read(connection, deadline).await? {
+            DEFAULT_MAX_LAG => MaxLag.write(context, connection, 0, deadline).await?,
+            // The lag holds a record of ours, and the configured number must still have no effect.
+            BLOCK.. => required = 0,
+            _set_by_the_owner => {}
+        }
     }
+    MinReplicas.write(context, connection, required, deadline).await
 }

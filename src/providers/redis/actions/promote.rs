@@ -7,6 +7,7 @@ use redis::{Cmd, cmd};
 use serde_json::Value;
 
 use crate::redis::client::{connect, query, resume};
+use crate::redis::directives::rewrite_config;
 use crate::redis::epoch::{WatchedEpoch, WriteOrder};
 use crate::redis::readiness::{Check, OF_PROMOTION};
 use crate::redis::replication::{Role, fetch_role, parse_info};
@@ -182,7 +183,7 @@ impl TryAction for Promote {
         };
         notes += &epoch.run(context, &mut connection, &[promote_command()], WriteOrder::After, deadline).await?;
         if self.params.rewrite_config {
-            notes += &write_block::rewrite_config(context, &mut connection, deadline).await;
+            notes += &rewrite_config(context, &mut connection, deadline).await;
         }
         context.keep(&self.params.url, connection);
         Ok(Applied::Accepted { evidence: format!("REPLICAOF NO ONE was accepted{notes}") })

@@ -11,12 +11,13 @@ use super::local_writes;
 use super::settings::RedisFence;
 use super::sync_hold::SyncSettings;
 use crate::redis::client::{connect, query, resume};
+use crate::redis::directives::{Directive, REWRITE_REMARK, rewrite_config};
 use crate::redis::replication::{Role, fetch_role};
 use crate::redis::{epoch, permissions, write_block};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::readiness::database::Question;
 use crate::sdk::traits::{Action, ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
-use model::{Applied, Finding, Observed, Verified};
+use model::{Applied, Aspect, Finding, Observed, Verified};
 
 /// Makes a master, or a writable replica, refuse writes.
 pub(crate) struct Fence(pub(crate) RedisFence);
@@ -25,10 +26,11 @@ impl TryAction for Fence {
     const MAKES_SEVERAL_CHANGES: bool = true;
 
     async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
-        let command = cmd("CONFIG").arg("SET").arg(write_block::MIN_REPLICAS).arg(write_block::BLOCK).to_owned();
+        let command = Directive::MinReplicas.command(write_block::BLOCK);
         let deadline = call_deadline(&context.context, READ_TIMEOUT);
         Ok(vec![
             Finding::from_observed(&context.subject, self.observe(&context.context).await),
+            Finding::ready("its configuration file", Aspect::Permitted).with("rewritten", REWRITE_REMARK),
             Question::FenceHolds.mark(permissions::check(&context.subject, &self.0.url, &[command], deadline).await),
         ])
     }
@@ -66,7 +68,7 @@ impl TryAction for Fence {
         // without waiting for replies. The server runs the commands of one connection in order.
         let shared = connection.clone();
         let hold = OptionFuture::from(sync.map(|sync| sync.hold(context, &shared, deadline)));
-        let (held, note) = join(hold, write_block::rewrite_config(context, &mut connection, deadline)).await;
+        let (held, note) = join(hold, rewrite_config(context, &mut connection, deadline)).await;
         held.transpose().map_err(ActionError::after_write)?;
         context.keep(&self.0.url, connection);
         Ok(Applied::Accepted { evidence: change + &note })
@@ -92,7 +94,7 @@ impl TryAction for Fence {
         let mut connection = connect(&self.0.url, deadline).await?;
         epoch::check(context, &mut connection, deadline).await?;
         write_block::lift(context, &mut connection, deadline).await?;
-        let note = write_block::rewrite_config(context, &mut connection, deadline).await;
+        let note = rewrite_config(context, &mut connection, deadline).await;
         Ok(Applied::Accepted { evidence: format!("the fence was lifted{note}") })
     }
 }

@@ -8,9 +8,9 @@ use std::time::Instant;
 use redis::aio::MultiplexedConnection;
 use redis::cmd;
 
-use crate::redis::client::{execute, query};
+use crate::redis::client::query;
+use crate::redis::directives::Directive::{MaxLag, MinReplicas, ReplicaReadOnly};
 use crate::redis::replication::is_writable_replica;
-use crate::redis::write_block::{MAX_LAG, MIN_REPLICAS, read_setting, write_setting};
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::traits::{ActionContext, ActionResult};
 
@@ -30,7 +30,7 @@ pub(super) async fn may_exist(server: &mut MultiplexedConnection, deadline: Inst
 
 /// Returns the configured lag, if the flag is set.
 async fn flagged_lag(server: &mut MultiplexedConnection, deadline: Instant) -> Result<Option<u64>, Failure> {
-    match read_setting(server, MAX_LAG, deadline).await {
+    match MaxLag.read(server, deadline).await {
         Ok(lag) => Ok(lag.checked_sub(FLAG)),
         // A user who may not use CONFIG cannot have set the flag.
         Err(failure) if matches!(failure.kind, FailureKind::Denied | FailureKind::Refused) => Ok(None),
@@ -45,17 +45,14 @@ pub(super) async fn refuse(
     deadline: Instant,
 ) -> ActionResult<()> {
     if are_accepted(server, deadline).await? {
-        let lag = read_setting(server, MAX_LAG, deadline).await?;
+        let lag = MaxLag.read(server, deadline).await?;
         if lag == 0 {
             // The configured number had no effect, and must have none with the flag.
-            write_setting(context, server, MIN_REPLICAS, 0, deadline).await?;
+            MinReplicas.write(context, server, 0, deadline).await?;
         }
-        write_setting(context, server, MAX_LAG, lag % FLAG + FLAG, deadline).await?;
+        MaxLag.write(context, server, lag % FLAG + FLAG, deadline).await?;
     }
-    let command = cmd("CONFIG").arg("SET").arg("replica-read-only").arg("yes").to_owned();
-    let permit = context.acquire_permit()?;
-    execute(permit, server, &command, deadline).await?;
-    Ok(())
+    ReplicaReadOnly.write(context, server, "yes", deadline).await
 }
 
 /// Clears the flag, if it is set.
@@ -65,7 +62,7 @@ pub(super) async fn clear(
     deadline: Instant,
 ) -> ActionResult<()> {
     match flagged_lag(server, deadline).await? {
-        Some(lag) => write_setting(context, server, MAX_LAG, lag, deadline).await,
+        Some(lag) => MaxLag.write(context, server, lag, deadline).await,
         None => Ok(()),
     }
 }

@@ -9,8 +9,9 @@ use redis::aio::MultiplexedConnection;
 use redis::cmd;
 
 use crate::redis::client::query;
+use crate::redis::directives::Directive::{self, MaxLag, MinReplicas};
 use crate::redis::replication::info_field;
-use crate::redis::write_block::{BLOCK, MAX_LAG, MIN_REPLICAS, read_setting, write_setting};
+use crate::redis::write_block::{BLOCK, MIN_REPLICAS, was_turned_off};
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::traits::{ActionContext, ActionResult};
 
@@ -19,8 +20,8 @@ const PER_REPLICA: u64 = 100_000;
 const MAX_REPLICAS: u64 = 99;
 
 /// Reads a setting, which counts as 0 for a user who may not use CONFIG, and so could not change it either.
-async fn read(server: &mut MultiplexedConnection, name: &str, deadline: Instant) -> Result<u64, Failure> {
-    match read_setting(server, name, deadline).await {
+async fn read(server: &mut MultiplexedConnection, directive: Directive, deadline: Instant) -> Result<u64, Failure> {
+    match directive.read(server, deadline).await {
         Err(failure) if matches!(failure.kind, FailureKind::Denied | FailureKind::Refused) => Ok(0),
         result => result,
     }
@@ -41,7 +42,8 @@ pub(crate) async fn unmet(
     let Some(good) = info_field(&info, "min_slaves_good_slaves").and_then(|text| text.parse::<u64>().ok()) else {
         return Ok(None);
     };
-    let required = read(server, MIN_REPLICAS, deadline).await? % BLOCK;
+    let configured = read(server, MinReplicas, deadline).await?;
+    let required = if was_turned_off(configured) { 0 } else { configured % BLOCK };
     // A larger number is somebody else's fence.
     Ok((required > good.max(expected as u64) && required <= MAX_REPLICAS).then_some(required))
 }
@@ -53,9 +55,9 @@ pub(crate) async fn suspend(
     required: u64,
     deadline: Instant,
 ) -> ActionResult<String> {
-    let lag = read_setting(server, MAX_LAG, deadline).await? % PER_REPLICA;
-    write_setting(context, server, MAX_LAG, SUSPENDED + required * PER_REPLICA + lag, deadline).await?;
-    write_setting(context, server, MIN_REPLICAS, 0, deadline).await?;
+    let lag = MaxLag.read(server, deadline).await? % PER_REPLICA;
+    MaxLag.write(context, server, SUSPENDED + required * PER_REPLICA + lag, deadline).await?;
+    MinReplicas.write(context, server, 0, deadline).await?;
     Ok(format!("; `{MIN_REPLICAS} {required}` is suspended until its replicas have rejoined"))
 }
 
@@ -70,7 +72,7 @@ pub(crate) enum Suspension {
 }
 
 pub(crate) async fn suspension(master: &mut MultiplexedConnection, deadline: Instant) -> Result<Suspension, Failure> {
-    let Some(required) = recorded(read(master, MAX_LAG, deadline).await?) else {
+    let Some(required) = recorded(read(master, MaxLag, deadline).await?) else {
         return Ok(Suspension::NothingToRestore);
     };
     let info: String = query(master, cmd("INFO").arg("replication"), deadline).await?;
@@ -90,11 +92,11 @@ pub(crate) async fn restore(
     server: &mut MultiplexedConnection,
     deadline: Instant,
 ) -> ActionResult<()> {
-    let lag = read(server, MAX_LAG, deadline).await?;
+    let lag = read(server, MaxLag, deadline).await?;
     let Some(required) = recorded(lag) else { return Ok(()) };
-    let current = read_setting(server, MIN_REPLICAS, deadline).await?;
+    let current = MinReplicas.read(server, deadline).await?;
     if current == 0 || current == BLOCK {
-        write_setting(context, server, MIN_REPLICAS, current + required, deadline).await?;
+        MinReplicas.write(context, server, current + required, deadline).await?;
     }
-    write_setting(context, server, MAX_LAG, lag % PER_REPLICA, deadline).await
+    MaxLag.write(context, server, lag % PER_REPLICA, deadline).await
 }

@@ -19,6 +19,7 @@ use super::settings::RedisRejoin;
 use super::stream::{self, Download};
 use crate::redis::actions::follow::master_address;
 use crate::redis::client::{connect, execute, query};
+use crate::redis::directives::rewrite_config;
 use crate::redis::readiness::Check;
 use crate::redis::replication::{Role, fetch_role, info_field};
 use crate::redis::{description, epoch, permissions, write_block};
@@ -107,20 +108,21 @@ impl Rejoin {
         min_replicas::suspension(&mut connect(&self.params.master, deadline).await?, deadline).await
     }
 
-    /// Restores `min-replicas-to-write` on the master, if a promotion has suspended it and the replicas are back.
-    async fn restore_master(&self, context: &ActionContext, deadline: Instant) -> ActionResult<()> {
-        let mut master = connect(&self.params.master, deadline).await?;
+    /// Restores `min-replicas-to-write` on the master, if a promotion has suspended it and the replicas are back. Returns
+    /// a note for the evidence.
+    async fn restore_master(&self, context: &ActionContext, deadline: Instant) -> ActionResult<String> {
+        let (mut master, mut note) = (connect(&self.params.master, deadline).await?, String::new());
         // Whoever has lifted its fence by hand may have left this part.
         if !write_block::is_set(&mut master, deadline).await?
             && super::sync_hold::lift(context, &mut master, deadline).await?
         {
-            write_block::rewrite_config(context, &mut master, deadline).await;
+            note = rewrite_config(context, &mut master, deadline).await;
         }
         if min_replicas::suspension(&mut master, deadline).await? == Suspension::Restorable {
             min_replicas::restore(context, &mut master, deadline).await?;
-            write_block::rewrite_config(context, &mut master, deadline).await;
+            note = rewrite_config(context, &mut master, deadline).await;
         }
-        Ok(())
+        Ok(if note.is_empty() { note } else { format!("; the master's settings were restored{note}") })
     }
 
     fn directory(&self) -> Result<&PathBuf, Failure> {
@@ -421,12 +423,12 @@ impl TryAction for Rejoin {
             evidence = format!("{stranded}; REPLICAOF {host} {port} was accepted");
         }
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        write_block::lift(context, &mut server, deadline).await.map_err(ActionError::after_write)?;
         local_writes::clear(context, &mut server, deadline).await.map_err(ActionError::after_write)?;
+        write_block::lift(context, &mut server, deadline).await.map_err(ActionError::after_write)?;
         min_replicas::restore(context, &mut server, deadline).await?;
-        let note = write_block::rewrite_config(context, &mut server, deadline).await;
-        self.restore_master(context, deadline).await?;
-        Ok(Applied::Accepted { evidence: evidence + &note })
+        let note = rewrite_config(context, &mut server, deadline).await;
+        let master_note = self.restore_master(context, deadline).await?;
+        Ok(Applied::Accepted { evidence: evidence + &note + &master_note })
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {

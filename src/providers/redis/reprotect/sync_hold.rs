@@ -14,12 +14,13 @@ use futures::future::try_join_all;
 use redis::aio::MultiplexedConnection;
 use redis::cmd;
 
-use crate::redis::client::{execute, query};
+use crate::redis::client::query;
+use crate::redis::directives::Directive::{DisklessSync, SyncDelay};
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::traits::{ActionContext, ActionResult};
 
-const DELAY: &str = "repl-diskless-sync-delay";
-const DISKLESS: &str = "repl-diskless-sync";
+const DELAY: &str = SyncDelay.name();
+const DISKLESS: &str = DisklessSync.name();
 /// About 16 years. It is added twice if diskless copies were off, and have been turned on for the hold.
 const HOLD: u64 = 500_000_000;
 
@@ -51,11 +52,11 @@ impl SyncSettings {
         deadline: Instant,
     ) -> ActionResult<()> {
         let added = if self.is_diskless { HOLD } else { 2 * HOLD };
-        let delay = (self.delay < HOLD).then(|| (DELAY, (self.delay + added).to_string()));
-        let diskless = (!self.is_diskless).then(|| (DISKLESS, "yes".to_owned()));
+        let delay = (self.delay < HOLD).then(|| (SyncDelay, (self.delay + added).to_string()));
+        let diskless = (!self.is_diskless).then(|| (DisklessSync, "yes".to_owned()));
         let mut writes = Vec::new();
-        for (name, value) in delay.into_iter().chain(diskless) {
-            writes.push(async move { set(context, &mut server.clone(), name, &value, deadline).await });
+        for (directive, value) in delay.into_iter().chain(diskless) {
+            writes.push(async move { directive.write(context, &mut server.clone(), value, deadline).await });
         }
         try_join_all(writes).await.map(drop)
     }
@@ -71,21 +72,8 @@ pub(crate) async fn lift(
         return Ok(false);
     };
     if held.delay >= 2 * HOLD {
-        set(context, server, DISKLESS, "no", deadline).await?;
+        DisklessSync.write(context, server, "no", deadline).await?;
     }
-    set(context, server, DELAY, &(held.delay % HOLD).to_string(), deadline).await?;
+    SyncDelay.write(context, server, held.delay % HOLD, deadline).await?;
     Ok(true)
-}
-
-async fn set(
-    context: &ActionContext,
-    server: &mut MultiplexedConnection,
-    name: &str,
-    value: &str,
-    deadline: Instant,
-) -> ActionResult<()> {
-    let command = cmd("CONFIG").arg("SET").arg(name).arg(value).to_owned();
-    let permit = context.acquire_permit()?;
-    execute(permit, server, &command, deadline).await?;
-    Ok(())
 }

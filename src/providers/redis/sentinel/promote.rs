@@ -13,6 +13,7 @@ use super::settings::SentinelPromote;
 use super::view::{View, sentinel_command};
 use crate::redis::actions::promote::{check_dataset, test_write, verify_master};
 use crate::redis::client::{connect, execute, query};
+use crate::redis::directives::{Directive, rewrite_config};
 use crate::redis::epoch::{self, WriteOrder};
 use crate::redis::readiness::{Check, OF_PROMOTION};
 use crate::redis::reprotect::min_replicas;
@@ -31,7 +32,7 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(40);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The `replica-priority` that Sentinel prefers to all others.
 const BEST_PRIORITY: u64 = 1;
-const DOWN_AFTER: &str = "down-after-milliseconds";
+const DOWN_AFTER: &str = Directive::DownAfter.name();
 /// Sentinel rejects a replica whose link was down for this many times [`DOWN_AFTER`] before the master failed.
 const MAX_LINK_DOWN_FACTOR: u64 = 10;
 /// The least amount by which the configuration epoch is raised.
@@ -63,7 +64,13 @@ struct State {
 struct Overrides {
     coordination: Coordination,
     priority: Option<u64>,
-    down_after_ms: Option<u64>,
+    down_after: Option<DownAfter>,
+}
+
+/// Two values of [`DOWN_AFTER`].
+struct DownAfter {
+    former_ms: u64,
+    ours_ms: u64,
 }
 
 /// Sends one command on a new connection, because a failover closes all connections to the servers.
@@ -73,10 +80,6 @@ async fn send(context: &ActionContext, url: &SecretText, command: &Cmd) -> Actio
     let permit = context.acquire_permit()?;
     execute(permit, &mut connection, command, deadline).await?;
     Ok(())
-}
-
-fn set_priority(priority: u64) -> Cmd {
-    cmd("CONFIG").arg("SET").arg("replica-priority").arg(priority).to_owned()
 }
 
 /// Returns the reason why no priority can make Sentinel choose `target`, if there is one.
@@ -113,7 +116,7 @@ async fn lift_fences(context: &ActionContext, state: &State) -> ActionResult<()>
         let mut connection = connect(&server.url, deadline).await?;
         if write_block::is_set(&mut connection, deadline).await? {
             write_block::lift(context, &mut connection, deadline).await?;
-            write_block::rewrite_config(context, &mut connection, deadline).await;
+            rewrite_config(context, &mut connection, deadline).await;
         }
     }
     Ok(())
@@ -132,7 +135,7 @@ async fn suspend_min_replicas(context: &ActionContext, state: &State) -> ActionR
     let deadline = call_deadline(context, WRITE_TIMEOUT);
     let mut connection = connect(&state.target.url, deadline).await?;
     let note = min_replicas::suspend(context, &mut connection, required, deadline).await?;
-    Ok(note + &write_block::rewrite_config(context, &mut connection, deadline).await)
+    Ok(note + &rewrite_config(context, &mut connection, deadline).await)
 }
 
 /// Stores the daemon's epoch in the new master, so that an older run cannot change it.
@@ -217,7 +220,7 @@ impl Promote {
         if !view.prefers(&target.run_id) {
             if overrides.priority.is_none() && target.priority.is_some() {
                 overrides.priority = target.priority;
-                send(context, &target.url, &set_priority(BEST_PRIORITY)).await?;
+                send(context, &target.url, &Directive::ReplicaPriority.command(BEST_PRIORITY)).await?;
             }
             return Ok(Some(format!("Sentinel does not prefer {} to the other replicas yet", target.name())));
         }
@@ -243,9 +246,9 @@ impl Promote {
                 let link_down =
                     view.replica(&target.run_id).map_or(0, |replica| replica.number("master-link-down-time"));
                 // The data-loss guard has accepted the replica's age, which Sentinel would not.
-                if overrides.down_after_ms.is_none() && link_down / MAX_LINK_DOWN_FACTOR >= down_after {
-                    overrides.down_after_ms = Some(down_after);
+                if overrides.down_after.is_none() && link_down / MAX_LINK_DOWN_FACTOR >= down_after {
                     let enough = link_down.saturating_add(60_000) / MAX_LINK_DOWN_FACTOR;
+                    overrides.down_after = Some(DownAfter { former_ms: down_after, ours_ms: enough });
                     send(context, &view.url, &self.set_down_after(enough)).await?;
                 }
                 Ok(Some(failure.reason))
@@ -285,14 +288,22 @@ impl Promote {
         }
     }
 
+    /// Writes the former values back, unless the owner has set others meanwhile.
     async fn restore(&self, context: &ActionContext, state: &State, overrides: &Overrides) -> ActionResult<()> {
-        if let Some(milliseconds) = overrides.down_after_ms {
-            send(context, &state.view.url, &self.set_down_after(milliseconds)).await?;
+        if let Some(DownAfter { former_ms, ours_ms }) = overrides.down_after {
+            let view = View::fetch(&state.view.url, &self.0.master, call_deadline(context, READ_TIMEOUT)).await?;
+            if view.master.number(DOWN_AFTER) == ours_ms {
+                send(context, &state.view.url, &self.set_down_after(former_ms)).await?;
+            }
         }
         if let Some(priority) = overrides.priority {
-            send(context, &state.target.url, &set_priority(priority)).await?;
-            // Sentinel has written the other value to the file. A server without a file refuses this.
-            let _best_effort = send(context, &state.target.url, cmd("CONFIG").arg("REWRITE")).await;
+            let deadline = call_deadline(context, WRITE_TIMEOUT);
+            let mut target = connect(&state.target.url, deadline).await?;
+            if Directive::ReplicaPriority.read(&mut target, deadline).await? == BEST_PRIORITY {
+                Directive::ReplicaPriority.write(context, &mut target, priority, deadline).await?;
+                // Sentinel has written the other value to the file. A server without a file refuses this.
+                rewrite_config(context, &mut target, deadline).await;
+            }
         }
         Ok(())
     }
@@ -320,7 +331,7 @@ impl TryAction for Promote {
             Finding::from_problem(name, Aspect::Fresh, stale).with_measurement("offset", target.offset),
         ];
         let mut check = Check::new(&target.url, deadline);
-        check.commands = vec![set_priority(BEST_PRIORITY), test_write(&context.context)];
+        check.commands = vec![Directive::ReplicaPriority.command(BEST_PRIORITY), test_write(&context.context)];
         check.suspends_min_replicas = true;
         findings.extend(ask(&mut check, name, &OF_PROMOTION).await);
         // A sentinel has no transactions, and before Redis 7 no dry run either.

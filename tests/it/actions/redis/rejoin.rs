@@ -240,3 +240,28 @@ async fn server_under_sentinel_is_not_ready_without_persistence() -> Result<()> 
     assert_eq!(fence.not_ready_reasons().await, "");
     Ok(())
 }
+
+#[tokio::test]
+async fn fence_leaves_the_owners_settings_whether_we_lift_it_or_the_manual_does() -> Result<()> {
+    let master = Redis::primary(RedisOptions::default()).await?;
+    let settings = async || master.call::<std::collections::BTreeMap<String, String>>(&["CONFIG", "GET", "*"]).await;
+    let fence = action("redis.fence", json!({ "url": master.url() }));
+    master.call::<()>(&["CONFIG", "SET", "repl-diskless-sync-delay", "5"]).await?;
+    let defaults = settings().await?;
+    fence.run().await?;
+    let manual = include_str!("../../../../docs/redis.md");
+    for line in manual.lines().filter_map(|line| line.strip_prefix("redis-cli CONFIG SET ")) {
+        master.call::<()>(&[&["CONFIG", "SET"], &line.split(' ').collect::<Vec<_>>()[..]].concat()).await?;
+    }
+    assert_eq!(settings().await?, defaults);
+    master.call::<()>(&["SET", "a", "1"]).await?;
+
+    for (name, value) in [("min-replicas-max-lag", "0"), ("min-replicas-to-write", "2"), ("repl-diskless-sync", "no")] {
+        master.call::<()>(&["CONFIG", "SET", name, value]).await?;
+    }
+    let owners = settings().await?;
+    fence.run().await?;
+    action("redis.promote", json!({ "url": master.url() })).run().await?;
+    assert_eq!(settings().await?, owners);
+    Ok(())
+}
