@@ -17,7 +17,7 @@ use self::lineage::Lineage;
 use self::storage::Storage;
 use super::client::address::{Address, SslMode};
 use super::client::error::ClientError;
-use super::client::{Flavor, Session};
+use super::client::{Flavor, Session, setup};
 use super::probe_settings::MysqlProbe;
 use super::rebuild;
 use super::server::state::{Channel, State};
@@ -142,6 +142,11 @@ impl Mysql {
         let started = Instant::now();
         distance::begin_reading();
         session.deadline = self.deadline();
+        if self.params.query.is_some() {
+            // The last attempt has left the session with the settings for the user's query.
+            session.prefetch(&[&setup::session(), &State::query(session.flavor)]).await?;
+            session.query(&setup::session()).await?;
+        }
         let state = State::fetch(session).await?;
         if state.manager().is_some() && state.status.text("wsrep_ready") == "OFF" {
             return Err(ProbeError::target(CauseKind::QueryFailed, "its Galera node has no quorum, or is not in sync"));
@@ -175,7 +180,8 @@ impl Mysql {
                 Flavor::Mysql => format!("max_execution_time = {}", self.timeout.as_millis()),
                 Flavor::Mariadb => format!("max_statement_time = {}", self.timeout.as_secs_f32()),
             };
-            session.query(&format!("SET SESSION sql_mode = DEFAULT, {limit}; {query}")).await?;
+            let settings = setup::FOR_USERS_STATEMENT;
+            session.query(&format!("{settings}; SET SESSION sql_mode = DEFAULT, {limit}; {query}")).await?;
         }
         Ok(facts)
     }

@@ -35,6 +35,13 @@ CREATE DATABASE `a.b ``c'é`;
 CREATE TABLE `a.b ``c'é`.`order; --` (
   `select` INT, `a``b` INT INVISIBLE DEFAULT 7, twice INT AS (`select` * 2) STORED, thrice INT AS (`select` * 3) VIRTUAL);
 INSERT INTO `a.b ``c'é`.`order; --` (`select`, `a``b`) VALUES (1, 8);
+CREATE TABLE zoned (
+  id INT PRIMARY KEY, paid TIMESTAMP(6) NULL, due DATETIME, body MEDIUMBLOB, day DATE AS (paid) STORED, hour INT AS (HOUR(paid)) VIRTUAL,
+  label VARCHAR(20) AS (CONCAT(hour, ':', MINUTE(paid), '\\')) STORED, `due
+(unix)` BIGINT AS (UNIX_TIMESTAMP(due)) STORED, KEY (day));
+INSERT INTO zoned (id, paid, due, body) VALUES (1, '2024-03-01 02:00:00.000001', '2024-03-01', NULL), (2, NULL, NULL, REPEAT('b', 2 << 20));
+SET time_zone = '-08:00';
+INSERT INTO zoned (id, paid, due) SELECT seq, '2024-01-01' + INTERVAL seq HOUR, '2024-01-01' FROM seq_3_to_100;
 CREATE TABLE parts (id INT PRIMARY KEY) PARTITION BY HASH (id) PARTITIONS 3;
 INSERT INTO parts SELECT seq FROM seq_1_to_10;
 CREATE TABLE children (parent INT, FOREIGN KEY (parent) REFERENCES numbers (id));

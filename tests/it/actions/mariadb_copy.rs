@@ -7,11 +7,14 @@ use fleet::{eventually, scratch_dir};
 use rustix::process::Signal;
 use serde_json::json;
 
-use super::WAIT_TIMEOUT;
 use super::mysql::{action, pair_with_purged_log};
+use super::{WAIT_TIMEOUT, expect_refused};
 
 const EVERY_TYPE: &str = include_str!("every_type.sql");
 const USER_SCHEMAS: &str = "NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema', 'failoverd')";
+/// Defaults that our sessions must not depend on.
+const OWNERS_DEFAULTS: &str = "SET GLOBAL autocommit = 0, GLOBAL completion_type = 'CHAIN', GLOBAL sql_safe_updates = 1, \
+    GLOBAL tx_isolation = 'SERIALIZABLE', GLOBAL explicit_defaults_for_timestamp = 0, GLOBAL innodb_strict_mode = 1";
 
 async fn rows(server: &Mysql, query: &str) -> Result<Vec<Vec<String>>> {
     let text = |value| mysql_async::from_value::<Option<String>>(value).unwrap_or_default();
@@ -61,6 +64,9 @@ async fn mariadb_is_copied_and_saved_exactly() -> Result<()> {
     replica.sql(&format!("STOP REPLICA; SET sql_log_bin = 0; {EVERY_TYPE}; START REPLICA")).await?;
     replica.sql("SET sql_log_bin = 0; UPDATE shop.numbers SET f = 52.520048 WHERE id = 1").await?;
     let stranded = describe(&replica).await?;
+    for server in [&primary, &replica] {
+        server.sql(OWNERS_DEFAULTS).await?;
+    }
 
     let rejoin = action("rejoin", json!({ "url": replica.url(), "source": primary.url(), "save_to": dir.path() }));
     rejoin.run().await?;
@@ -69,6 +75,7 @@ async fn mariadb_is_copied_and_saved_exactly() -> Result<()> {
     // An operator loads the saved copy into a new server.
     let (saved, new) =
         (rejoin.verify_with_outputs().await?.1["saved_to"].clone(), Mysql::primary(Product::Mariadb).await?);
+    new.sql(OWNERS_DEFAULTS).await?;
     let mut load = command("sh");
     load.args(["-c", r#"mariadb --no-defaults --user=root --socket="$0" <"$1""#])
         .arg(new.dir().join("socket"))
@@ -85,12 +92,7 @@ async fn mariadb_copy_gives_way_to_a_migration() -> Result<()> {
     primary.sql("USE shop; CREATE TABLE orders AS SELECT seq, REPEAT('x', 1000) AS body FROM seq_1_to_40000").await?;
     let rejoin = action("rejoin", json!({ "url": replica.url(), "source": primary.url(), "save_to": dir.path() }));
     let migrate = async {
-        eventually(WAIT_TIMEOUT * 5, "the copy to read the table", async || {
-            let sessions = rows(&primary, "SHOW FULL PROCESSLIST").await?.concat();
-            ensure!(sessions.iter().any(|text| text.contains("FROM `shop`.`orders`")), "it does not");
-            Ok(())
-        })
-        .await?;
+        wait_for_reader(&primary).await?;
         replica.signal(Signal::STOP)?;
         let migrated = primary.sql("SET lock_wait_timeout = 60; ALTER TABLE shop.orders ADD note INT DEFAULT 7").await;
         replica.signal(Signal::CONT)?;
@@ -98,5 +100,71 @@ async fn mariadb_copy_gives_way_to_a_migration() -> Result<()> {
     };
     tokio::try_join!(rejoin.run(), migrate)?;
     assert_eq!(rows(&replica, "SELECT SUM(note) FROM shop.orders").await?, [["280000"]]);
+    Ok(())
+}
+
+/// Waits until the copy reads `shop.orders`, which is too large to be buffered.
+async fn wait_for_reader(primary: &Mysql) -> Result<()> {
+    eventually(WAIT_TIMEOUT * 5, "the copy to read the table", async || {
+        let sessions = rows(primary, "SHOW FULL PROCESSLIST").await?.concat();
+        ensure!(sessions.iter().any(|text| text.contains("`body` FROM `shop`.`orders`")), "it does not");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mariadb_copy_notices_swapped_tables() -> Result<()> {
+    let ([primary, mut replica], dir) = (pair_with_purged_log(Product::Mariadb).await?, scratch_dir("stranded")?);
+    primary.sql("USE shop; CREATE TABLE orders AS SELECT seq, REPEAT('x', 1000) AS body FROM seq_1_to_40000").await?;
+    primary
+        .sql("USE shop; CREATE TABLE prices AS SELECT 10 AS price; CREATE TABLE prices_next AS SELECT 12 AS price")
+        .await?;
+    let rejoin = action("rejoin", json!({ "url": replica.url(), "source": primary.url(), "save_to": dir.path() }));
+    let swap = async {
+        wait_for_reader(&primary).await?;
+        replica.signal(Signal::STOP)?;
+        let swapped =
+            primary.sql("USE shop; RENAME TABLE prices TO spare, prices_next TO prices, spare TO prices_next").await;
+        replica.signal(Signal::CONT)?;
+        swapped
+    };
+    tokio::try_join!(rejoin.run(), swap)?;
+    assert_eq!(rows(&replica, "SELECT price FROM shop.prices").await?, [["12"]]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mariadb_copy_that_cannot_be_exact_stops_and_names_the_table() -> Result<()> {
+    let ([primary, replica], dir) = (pair_with_purged_log(Product::Mariadb).await?, scratch_dir("stranded")?);
+    let rejoin = || action("rejoin", json!({ "url": replica.url(), "source": primary.url(), "save_to": dir.path() }));
+    // The stored value is from a time zone whose offset no load tries.
+    let create = "CREATE TABLE shop.odd (paid TIMESTAMP, minute INT AS (MINUTE(paid)) STORED)";
+    primary
+        .sql(&format!("{create}; SET time_zone = '+00:07'; INSERT INTO shop.odd (paid) VALUES ('2024-01-01')"))
+        .await?;
+    let refusal = expect_refused(rejoin().apply().await, false)?;
+    ensure!(
+        refusal.contains("shop.odd has other values in the copy") && refusal.contains("own data again"),
+        "{refusal}"
+    );
+    assert_eq!(replica.ids().await?, [771]);
+
+    primary.sql("DROP TABLE shop.odd; SET GLOBAL sql_select_limit = 1").await?;
+    let refusal = expect_refused(rejoin().apply().await, false)?;
+    ensure!(refusal.contains("sql_select_limit = 1"), "{refusal}");
+
+    primary.sql("SET GLOBAL sql_select_limit = DEFAULT").await?;
+    let migrate = async {
+        loop {
+            primary.sql("USE shop; RENAME TABLE writes TO spare, spare TO writes; DO SLEEP(0.3)").await?;
+        }
+    };
+    let rejoin = rejoin();
+    let refusal = tokio::select! {
+        applied = rejoin.apply() => expect_refused(applied, false)?,
+        failed = migrate => return failed,
+    };
+    ensure!(refusal.contains("the table shop.writes was changed after the snapshot"), "{refusal}");
     Ok(())
 }

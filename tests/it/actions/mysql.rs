@@ -701,3 +701,106 @@ async fn empty_mariadb_is_no_standby_until_it_has_the_copy() -> Result<()> {
 async fn empty_mysql_is_no_standby_until_it_has_the_copy() -> Result<()> {
     first_copy(Product::Mysql84).await
 }
+
+/// Returns the statements with which the manual lifts a fence by hand.
+fn remedy(product: Product) -> Result<String> {
+    let section = include_str!("../../../docs/mysql.md").split_once("```sql\n").context("the manual has no remedy")?.1;
+    let lines = section.lines().take_while(|line| *line != "```");
+    let lines = lines.filter(|line| product != Product::Mariadb || !line.ends_with("-- MySQL only"));
+    Ok(lines.filter_map(|line| line.split(';').next()).collect::<Vec<_>>().join("; "))
+}
+
+async fn persisted(server: &Mysql) -> Result<Vec<String>> {
+    let query =
+        "SELECT CONCAT(VARIABLE_NAME, '=', VARIABLE_VALUE) FROM performance_schema.persisted_variables ORDER BY 1";
+    Ok(server.sql(query).await?.iter().filter_map(|row| row.get(0)).collect())
+}
+
+async fn is_semi_sync_on(server: &Mysql) -> Result<bool> {
+    Ok(server.sql("SELECT @@global.rpl_semi_sync_source_enabled").await?.first().and_then(|row| row.get(0)) == Some(1))
+}
+
+/// Switches over and back with the owner's semi-synchronous replication, and rotates the password.
+async fn semi_sync_returns_unless_the_owner_has_changed_it(product: Product) -> Result<[Mysql; 2]> {
+    let ([first, mut second], dir) = (Mysql::pair(product).await?, scratch_dir("state")?);
+    let clients = Arc::new(clients().with_home(Home { capacity: Some(dir.path().into()), ..Home::default() }));
+    let step = |verb: &str, params: Value| {
+        ActionUnderTest::new(&format!("mysql.{verb}"), params, &clients).with_timeout(WAIT_TIMEOUT * 10)
+    };
+    let urls = |server: &Mysql, source: &Mysql| json!({ "url": server.url(), "source": source.url() });
+    let promote = async |new: &Mysql, old: &Mysql| {
+        step("fence", json!({ "url": old.url() })).run().await?;
+        step("catch_up", urls(new, old)).verify().await?;
+        step("promote", urls(new, old)).run().await
+    };
+    for server in [&first, &second] {
+        let variables = "rpl_semi_sync_source_timeout = 100, GLOBAL rpl_semi_sync_replica_enabled = 1";
+        server.sql(&format!("SET GLOBAL {variables}, GLOBAL rpl_semi_sync_source_enabled = 1")).await?;
+    }
+    first.write(1).await?;
+    promote(&second, &first).await?;
+    assert!(!is_semi_sync_on(&second).await?);
+    step("rejoin", urls(&first, &second)).run().await?;
+    assert_eq!((is_semi_sync_on(&first).await?, is_semi_sync_on(&second).await?), (false, true));
+    promote(&first, &second).await?;
+    step("rejoin", urls(&second, &first)).run().await?;
+    assert_eq!((is_semi_sync_on(&first).await?, is_semi_sync_on(&second).await?), (true, false));
+
+    // The option file does not turn it on, so after a restart it is off by the owner's choice.
+    second.kill9();
+    second.start().await?;
+    promote(&second, &first).await?;
+    step("rejoin", urls(&first, &second)).run().await?;
+    assert!(!is_semi_sync_on(&second).await?);
+
+    second.sql("CREATE USER copier IDENTIFIED BY 'first'; GRANT REPLICATION SLAVE ON *.* TO copier").await?;
+    let rejoin = |server: &Mysql, source: &Mysql, password: &str| {
+        let file = dir.path().join(password);
+        let replication = json!({ "user": "copier", "password": { "file": file } });
+        fleet::two_way::agent::secret_reference(&file, password)?;
+        anyhow::Ok(step("rejoin", merged(urls(server, source), json!({ "replication": replication }))))
+    };
+    first.sql("STOP REPLICA").await?;
+    rejoin(&first, &second, "first")?.run().await?;
+    assert_eq!(rejoin(&second, &first, "first")?.not_ready_reasons().await, "");
+    assert_contains(
+        &expect_refused(rejoin(&first, &second, "second")?.apply().await, false)?,
+        "keeps its stored password",
+    );
+    second.write(2).await?;
+    wait_for_ids(&first, &[1, 2]).await?;
+    second.sql("ALTER USER copier IDENTIFIED BY 'second'").await?;
+    assert_contains(&rejoin(&second, &first, "second")?.not_ready_reasons().await, "another replication password");
+    rejoin(&first, &second, "second")?.run().await?;
+    first.sql("STOP REPLICA; START REPLICA").await?;
+    second.write(3).await?;
+    wait_for_ids(&first, &[1, 2, 3]).await?;
+
+    step("fence", json!({ "url": second.url() })).run().await?;
+    assert!(second.write(4).await.is_err());
+    second.sql(&remedy(product)?).await?;
+    second.write(4).await?;
+    Ok([second, first])
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mariadb_gets_its_owners_settings_back() -> Result<()> {
+    semi_sync_returns_unless_the_owner_has_changed_it(Product::Mariadb).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mysql_keeps_no_line_of_ours_on_its_primary() -> Result<()> {
+    let [primary, replica] = semi_sync_returns_unless_the_owner_has_changed_it(Product::Mysql84).await?;
+    assert_eq!(persisted(&primary).await?, [""; 0]);
+    assert_contains(&persisted(&replica).await?.concat(), "super_read_only=ON");
+
+    // As 0.5.0 left a promoted server, beside a line of the owner.
+    let ours = primary.app_url(true).replace("//app:", "//dr:");
+    fleet::servers::mysql::sql(&ours, "SET PERSIST super_read_only = 0; SET PERSIST rpl_semi_sync_source_enabled = 0")
+        .await?;
+    primary.sql("SET PERSIST read_only = 0").await?;
+    replica.sql("STOP REPLICA").await?;
+    action("rejoin", json!({ "url": replica.url(), "source": primary.url() })).run().await?;
+    assert_eq!(persisted(&primary).await?, ["read_only=OFF"]);
+    Ok(())
+}

@@ -12,7 +12,7 @@ use crate::mysql::server::description::{describe, harm_of};
 use crate::mysql::server::events::{Events, Schedule};
 use crate::mysql::server::layout::{fetch_unmanaged_with, replica_problem, require_gtids};
 use crate::mysql::server::state::{Channel, SEMI_SYNC_SOURCE, State};
-use crate::mysql::server::{epoch, read_only, relay_log};
+use crate::mysql::server::{epoch, read_only, relay_log, semi_sync};
 use crate::mysql::settings::MysqlPromote;
 use crate::sdk::action::last_known;
 use crate::sdk::action::parameters::display_url;
@@ -185,10 +185,8 @@ impl TryAction for Promote {
         let lacks_replicas = state.status.number("rpl_semi_sync_source_clients") < state.required_acknowledgements();
         let would_wait =
             state.variables.is_on(SEMI_SYNC_SOURCE) && lacks_replicas && !self.expects_replica(&state).await;
-        if let Some(sql) = state.set_statement(SEMI_SYNC_SOURCE, false)
-            && would_wait
-        {
-            session.execute(context, &sql).await?;
+        if would_wait {
+            semi_sync::suspend(context, &self.clients, &mut session, &state).await?;
             notes += "; semi-synchronous replication was turned off, because no replica is connected";
         }
         if state.channel().is_some() {
@@ -228,12 +226,15 @@ impl TryAction for Promote {
             return Ok(Verified::Lost { reason: state.describe() });
         }
         let mut verified = read_only::prove_writable(&mut session, &state).await?;
-        if let Verified::Yes { evidence, .. } = &mut verified
-            && let Ok(events) = Events::fetch(&mut session).await
-            && !events.waiting().is_empty()
-        {
-            *evidence +=
-                &format!("; these events wait for ALTER EVENT … ENABLE: {}", one_line(&events.waiting().join(", ")));
+        if let Verified::Yes { evidence, .. } = &mut verified {
+            match Events::fetch(&mut session).await {
+                Ok(events) if events.waiting().is_empty() => {}
+                Ok(events) => {
+                    let names = one_line(&events.waiting().join(", "));
+                    *evidence += &format!("; these events wait for ALTER EVENT … ENABLE: {names}");
+                }
+                Err(failure) => *evidence += &format!("; its events cannot be read: {failure}"),
+            }
         }
         Ok(verified)
     }

@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use crate::mysql::client::connect;
+use crate::mysql::client::setup::FOR_USERS_STATEMENT;
 use crate::mysql::server::read_only::kill;
 use crate::mysql::settings::MysqlQuery;
 use crate::sdk::action::phases::refuse_read_only;
@@ -34,7 +35,7 @@ impl Query {
             None => (&self.0.statement, self.parameters(), self.0.expect.as_deref()),
         };
         let mut session = connect(context, &self.0.url, self.0.ca_file.as_deref()).await?;
-        session.query("START TRANSACTION READ ONLY").await?;
+        session.query(&format!("{FOR_USERS_STATEMENT}; START TRANSACTION READ ONLY")).await?;
         Ok(match session.prepared(sql, parameters).await? {
             Some(value) => {
                 (expected.is_none_or(|expected| expected == value), format!("the result is `{}`", one_line(&value)))
@@ -68,7 +69,8 @@ impl TryAction for Query {
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         if let Some(query) = self.0.sessions_to_end() {
             let mut session = connect(context, &self.0.url, self.0.ca_file.as_deref()).await?;
-            let selected = session.query(query).await?;
+            let tables = session.query_all(&format!("{FOR_USERS_STATEMENT}; {query}")).await?;
+            let selected = tables.into_iter().nth(1).unwrap_or_default();
             kill(context, &mut session, &selected).await?;
             return Ok(Applied::Accepted { evidence: "the selected sessions were ended".into() });
         }
@@ -77,7 +79,7 @@ impl TryAction for Query {
         }
         let mut session = connect(context, &self.0.url, self.0.ca_file.as_deref()).await?;
         // If the response is lost, the server rolls back a change that is still running, so a retry cannot double it.
-        session.query("START TRANSACTION").await?;
+        session.query(&format!("{FOR_USERS_STATEMENT}; START TRANSACTION")).await?;
         let write = async { session.prepared(&self.0.statement, self.parameters()).await.map_err(Failure::from) };
         let write = context.acquire_permit()?.send(write);
         write.await?;

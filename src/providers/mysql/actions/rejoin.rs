@@ -14,11 +14,12 @@ use crate::mysql::client::{Flavor, connect, quote};
 use crate::mysql::rebuild::link::Link;
 use crate::mysql::rebuild::pair::Pair;
 use crate::mysql::rebuild::steps::{Rebuild, check_source};
-use crate::mysql::rebuild::{self, dump};
+use crate::mysql::rebuild::{self, dump, password};
 use crate::mysql::server::privileges::{self, Need};
 use crate::mysql::server::reused_gtids::{self, Reuse};
-use crate::mysql::server::state::{SEMI_SYNC_REPLICA, SEMI_SYNC_SOURCE, State};
-use crate::mysql::server::{binary_log, contents, read_only, relay_log, restored};
+use crate::mysql::server::state::{SEMI_SYNC_SOURCE, State};
+use crate::mysql::server::variables::{self, Variable};
+use crate::mysql::server::{binary_log, contents, read_only, relay_log, restored, semi_sync};
 use crate::mysql::settings::{MysqlFollow, MysqlRejoin};
 use crate::sdk::action::progress;
 use crate::sdk::action::stranded::StrandedWrites;
@@ -112,15 +113,41 @@ impl Rejoin {
         }
     }
 
+    /// Turns semi-synchronous replication off on the server. Its applier's commits would wait for a replica of its own.
+    async fn stop_waiting_for_replicas(&self, context: &ActionContext, pair: &mut Pair) -> ActionResult<()> {
+        match Variable::SemiSyncSource.remove(&pair.own) {
+            // The line is from the time when it was the primary.
+            Some(statements) if self.params.replication.semi_synchronous => {
+                pair.server.execute(context, &statements).await
+            }
+            _ => semi_sync::suspend(context, &self.clients, &mut pair.server, &pair.own).await,
+        }
+    }
+
+    /// Gives the source its semi-synchronous replication, once the server has caught up. Returns a note for the evidence.
+    async fn wait_for_replicas_again(&self, context: &ActionContext, primary: &State) -> ActionResult<String> {
+        // The first connection may have been idle for hours.
+        let mut source = connect(context, &self.params.source, self.params.ca_file.as_deref()).await?;
+        if !self.params.replication.semi_synchronous {
+            return semi_sync::resume(context, &self.clients, &mut source).await;
+        }
+        source.execute(context, &enable_semi_sync(primary, Variable::SemiSyncSource)?).await?;
+        Ok(String::new())
+    }
+
+    /// Returns the password that a streaming replica has stored, if the configuration has another one by now.
+    async fn outdated_password(&self, pair: &mut Pair) -> Result<Option<String>, Failure> {
+        if !pair.own.channel_from(&pair.primary).is_some_and(|channel| channel.is_streaming()) {
+            return Ok(None);
+        }
+        let link = Link::new(&self.params.replication, &pair.source, &pair.own).await?;
+        password::outdated(&mut pair.server, &pair.own, &link).await
+    }
+
     /// Stops all writes on the server, those from another source included.
     async fn isolate(&self, context: &ActionContext, pair: &mut Pair) -> ActionResult<()> {
         read_only::set(context, &mut pair.server, &pair.own).await?;
-        // The applier's commits would wait for a replica of this server.
-        if let Some(sql) = pair.own.set_statement(SEMI_SYNC_SOURCE, false)
-            && pair.own.variables.is_on(SEMI_SYNC_SOURCE)
-        {
-            pair.server.execute(context, &sql).await?;
-        }
+        self.stop_waiting_for_replicas(context, pair).await?;
         if pair.own.channel().is_some() && pair.own.channel_from(&pair.primary).is_none() {
             // The relay log may be the last copy of transactions of a lost primary.
             let has_surplus = !pair.own.backlog().missing_from(&pair.primary.executed, "").is_empty();
@@ -166,13 +193,11 @@ impl Rejoin {
             pair.server.execute(context, "STOP REPLICA").await?;
             pair.own = State::fetch(&mut pair.server).await?;
         }
+        self.stop_waiting_for_replicas(context, pair).await?;
         let own = &pair.own;
         let mut statements: Vec<String> = Vec::new();
-        if own.variables.is_on(SEMI_SYNC_SOURCE) {
-            statements.extend(own.set_statement(SEMI_SYNC_SOURCE, false));
-        }
         if self.params.replication.semi_synchronous {
-            statements.push(enable_semi_sync(own, SEMI_SYNC_REPLICA)?);
+            statements.push(enable_semi_sync(own, Variable::SemiSyncReplica)?);
         }
         if !is_usable {
             if own.flavor == Flavor::Mariadb {
@@ -229,10 +254,34 @@ async fn describe_lack(pair: &mut Pair) -> Result<Option<String>, Failure> {
     Ok(filter.is_none().then(|| format!("it lacks the schema {}", one_line(&schema))))
 }
 
-fn enable_semi_sync(state: &State, variable: &str) -> Result<String, Failure> {
-    state.set_statement(variable, true).ok_or_else(|| {
-        Failure::refused(format!("`semi_synchronous` is set, but the plugin with {variable} is not installed"))
+fn enable_semi_sync(state: &State, variable: Variable) -> Result<String, Failure> {
+    variable.persist_on(state).ok_or_else(|| {
+        Failure::refused(format!("`semi_synchronous` is set, but the plugin with {} is not installed", variable.name()))
     })
+}
+
+/// Names what we have stored on either server and should no longer be there. The accounts replicate, so `link` has the
+/// right password in both directions.
+async fn check_stored(pair: &mut Pair, link: Option<&Link>) -> Result<Vec<Finding>, Failure> {
+    let mut findings = Vec::new();
+    for (session, state) in [(&mut pair.server, &pair.own), (&mut pair.source, &pair.primary)] {
+        let subject = format!("settings of {}:{}", session.address.host, session.address.port);
+        if let Some(link) = link
+            && password::outdated(session, state, link).await?.is_some()
+        {
+            let problem = "it has stored another replication password than the configuration has, and would fail at its \
+                           next login; run `failoverd reprotect SERVICE --region REGION` for its region";
+            findings.push(Finding::not_ready(&subject, Aspect::Permitted, problem));
+        }
+        let leftovers = variables::leftovers(session, state).await?;
+        if !leftovers.is_empty() {
+            let remark = format!("{}; remove each with RESET PERSIST, or the next rejoin does", leftovers.join(", "));
+            findings.push(
+                Finding::ready(subject, Aspect::Permitted).with("persisted as OFF by an earlier release", remark),
+            );
+        }
+    }
+    Ok(findings)
 }
 
 impl TryAction for Rejoin {
@@ -247,8 +296,8 @@ impl TryAction for Rejoin {
         let link = Link::new(&self.params.replication, &pair.source, &pair.own).await;
         let mut problem = link.as_ref().err().cloned();
         if self.params.replication.semi_synchronous {
-            problem = problem.or(enable_semi_sync(&pair.own, SEMI_SYNC_REPLICA).err());
-            problem = problem.or(enable_semi_sync(&pair.primary, SEMI_SYNC_SOURCE).err());
+            problem = problem.or(enable_semi_sync(&pair.own, Variable::SemiSyncReplica).err());
+            problem = problem.or(enable_semi_sync(&pair.primary, Variable::SemiSyncSource).err());
         }
         if self.divergence == Divergence::Rebuild {
             needs.push(Need::Rebuild);
@@ -266,6 +315,9 @@ impl TryAction for Rejoin {
                 problem.map(|failure| failure.reason),
             ),
         ]);
+        findings.extend(
+            check_stored(&mut pair, link.as_ref().ok()).await.unwrap_or_else(|failure| vec![unreadable(failure)]),
+        );
         if (self.divergence, pair.own.flavor) == (Divergence::Rebuild, Flavor::Mariadb)
             && let Some(directory) = self.params.save_to.as_ref().or(self.clients.local_files().stranded.as_ref())
             && let Ok(bytes) = dump::estimate_bytes(&mut pair.server).await
@@ -279,6 +331,7 @@ impl TryAction for Rejoin {
         let mut pair = Pair::connect_checked(context, &self.params).await?;
         let evidence = pair.own.describe();
         let is_copy = self.is_following(&pair)
+            && self.outdated_password(&mut pair).await?.is_none()
             && describe_lack(&mut pair).await?.is_none()
             && !self.has_reused_gtids(context).await;
         Ok(if is_copy || self.is_reconnecting(&pair) {
@@ -291,7 +344,13 @@ impl TryAction for Rejoin {
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let mut pair = Pair::connect_checked(context, &self.params).await?;
         let link = Link::new(&self.params.replication, &pair.source, &pair.own).await?;
+        variables::remove_leftovers(context, &mut pair.server, &pair.own).await?;
+        variables::remove_leftovers(context, &mut pair.source, &pair.primary).await?;
         self.isolate(context, &mut pair).await?;
+        if let Some(former) = self.outdated_password(&mut pair).await? {
+            password::renew(context, &mut pair.server, &link, &former).await?;
+            pair.refresh().await?;
+        }
         let backup = restored::backup_position(&mut pair.server, &pair.own).await.map_err(Failure::from)?;
         let backup = backup.filter(|position| position.is_within(&pair.primary.executed));
         if let Some(position) = &backup {
@@ -342,7 +401,16 @@ impl TryAction for Rejoin {
             }
             let (params, clients) = (&self.params, &*self.clients);
             replace(
-                &mut Rebuild { context, params, clients, link: &link, reason, pair: &mut pair, listing: None },
+                &mut Rebuild {
+                    context,
+                    params,
+                    clients,
+                    link: &link,
+                    reason,
+                    pair: &mut pair,
+                    listing: None,
+                    saved: None,
+                },
                 params.discard,
             )
             .await?;
@@ -351,14 +419,9 @@ impl TryAction for Rejoin {
                 return Err(ActionError::refused(format!("it was rebuilt, but {reason}")));
             }
         }
-        if self.params.replication.semi_synchronous {
-            let sql = enable_semi_sync(&pair.primary, SEMI_SYNC_SOURCE)?;
-            // The first connection may have been idle for hours.
-            let mut source = connect(context, &self.params.source, self.params.ca_file.as_deref()).await?;
-            source.execute(context, &sql).await?;
-        }
+        let note = self.wait_for_replicas_again(context, &pair.primary).await?;
         let rebuilt = reason.map(|reason| format!("it was rebuilt, because {reason}; ")).unwrap_or_default();
-        Ok(Applied::Accepted { evidence: format!("{rebuilt}it has caught up with the source") })
+        Ok(Applied::Accepted { evidence: format!("{rebuilt}it has caught up with the source{note}") })
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {

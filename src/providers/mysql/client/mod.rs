@@ -4,6 +4,7 @@ pub(crate) mod address;
 pub(super) mod error;
 pub(super) mod option_file;
 pub(super) mod row;
+pub(super) mod setup;
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -38,10 +39,6 @@ const MAX_ROW_BYTES: usize = 1 << 30;
 /// The driver ignores a name mismatch only if the text of the error contains this word. rustls no longer prints it,
 /// except as the name that was expected. It checks the name after the chain, so the chain is still verified.
 const ANY_SERVER_NAME: &str = "NotValidForName";
-
-/// Makes quoting independent of the server's defaults, and commits each statement.
-const SESSION_SETUP: &str = "SELECT @@version AS version; SET SESSION autocommit = 1, sql_mode = \
-    'ANSI_QUOTES,NO_BACKSLASH_ESCAPES,STRICT_TRANS_TABLES,NO_ENGINE_SUBSTITUTION', lock_wait_timeout = 10";
 
 /// The two products, whose GTIDs and replication statements differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -167,7 +164,8 @@ impl Session {
         })?;
         let mut session =
             Self { connection: Some(connection), flavor: Flavor::Mysql, address, ip, deadline, prefetched: Vec::new() };
-        if session.query(SESSION_SETUP).await?.iter().any(|row| row.text("version").contains("MariaDB")) {
+        let tables = session.query_all(&format!("{}; SELECT @@version AS version", setup::session())).await?;
+        if tables.iter().flatten().any(|row| row.text("version").contains("MariaDB")) {
             session.flavor = Flavor::Mariadb;
         }
         Ok(session)

@@ -9,6 +9,7 @@ use super::link::{ClientCertificate, Link};
 use crate::mysql::client::address::SslMode;
 use crate::mysql::client::error::ClientError;
 use crate::mysql::client::{Session, quote};
+use crate::mysql::server::variables::Variable;
 use crate::sdk::action::progress;
 use crate::sdk::action::progress::CopyMeter;
 use crate::sdk::failure::{Failure, FailureKind, WriteFailure};
@@ -25,6 +26,8 @@ const PROGRESS_QUERY: &str = "SELECT SUM(DATA) AS done, SUM(ESTIMATE) AS total \
     FROM performance_schema.clone_progress";
 const RESULT_QUERY: &str = "SELECT STATE, (SELECT SUM(DATA) FROM performance_schema.clone_progress) AS bytes \
     FROM performance_schema.clone_status";
+const VARIABLES: [Variable; 4] =
+    [Variable::CloneDonors, Variable::CloneCa, Variable::CloneCertificate, Variable::CloneKey];
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 /// A part of the error of a clone that could not log in to its donor. It has changed nothing.
 const CONNECT_FAILED: &str = "Connect failed";
@@ -37,8 +40,8 @@ const CLONE_IN_PROGRESS: &str = "3634";
 
 /// Runs a statement that `super_read_only` forbids. `read_only` stays on.
 async fn execute_on_fenced(context: &ActionContext, server: &mut Session, sql: &str) -> ActionResult<()> {
-    let result = server.execute(context, &format!("SET GLOBAL super_read_only = 0; {sql}")).await;
-    let restored = server.execute(context, "SET GLOBAL super_read_only = 1").await;
+    let result = server.execute(context, &format!("{}; {sql}", Variable::SuperReadOnly.set("0"))).await;
+    let restored = server.execute(context, &Variable::SuperReadOnly.set("1")).await;
     result.and(restored)
 }
 
@@ -68,7 +71,7 @@ async fn clone_with(
     certificate: &ClientCertificate,
 ) -> ActionResult<()> {
     let ClientCertificate { file, key } = certificate;
-    server.execute(context, &format!("SET GLOBAL clone_ssl_cert = {file}, GLOBAL clone_ssl_key = {key}")).await?;
+    server.execute(context, &[Variable::CloneCertificate.set(file), Variable::CloneKey.set(key)].join("; ")).await?;
     let reports = report_progress(server, "copying the source");
     tokio::select! {
         result = execute_on_fenced(context, server, clone) => result,
@@ -130,8 +133,10 @@ pub(crate) async fn copy(
     }
     let (host, port) = (&link.address.host, link.address.port);
     let donor = quote(&format!("{host}:{port}"));
-    let setup = format!("SET GLOBAL clone_valid_donor_list = {donor}, GLOBAL clone_ssl_ca = {}", link.ca_literal());
-    server.execute(context, &setup).await?;
+    let names = VARIABLES.map(|variable| format!("@@{0} AS {0}", variable.name()));
+    let configured = server.query(&format!("SELECT {}", names.join(", "))).await?.pop().unwrap_or_default();
+    let setup = [Variable::CloneDonors.set(&donor), Variable::CloneCa.set(&link.ca_literal())];
+    server.execute(context, &setup.join("; ")).await?;
     let sql = format!(
         "CLONE INSTANCE FROM {}@{}:{port} IDENTIFIED BY {} REQUIRE {}",
         quote(&source.address.user),
@@ -140,19 +145,30 @@ pub(crate) async fn copy(
         if link.address.ssl_mode == SslMode::Disabled { "NO SSL" } else { "SSL" },
     );
     // A certificate that the server's options name for clones comes first.
-    let configured = server
-        .query("SELECT @@clone_ssl_cert AS cert, @@clone_ssl_key AS private_key")
-        .await?
-        .pop()
-        .unwrap_or_default();
-    let configured = ClientCertificate::new(configured.text("cert"), configured.text("private_key"));
+    let own = ClientCertificate::new(configured.text("clone_ssl_cert"), configured.text("clone_ssl_key"));
     let mut result = Ok(());
-    for certificate in [&configured, &link.certificate].into_iter().chain(&link.alternatives) {
+    for certificate in [&own, &link.certificate].into_iter().chain(&link.alternatives) {
         result = clone_with(context, server, &sql, certificate).await;
         if !result.as_ref().is_err_and(|error| error.to_string().contains(CONNECT_FAILED)) {
             break;
         }
     }
+    let result = interpret(result);
+    // A clone that succeeds ends with a restart, which does the same.
+    if result.is_err() {
+        let former = |variable: Variable| match configured.text(variable.name()) {
+            "" => variable.set("DEFAULT"),
+            value => variable.set(&quote(value)),
+        };
+        if let Err(error) = server.execute(context, &VARIABLES.map(former).join("; ")).await {
+            tracing::warn!("{} keeps the settings of the clone until it restarts: {error}", server.address.host);
+        }
+    }
+    result
+}
+
+/// Tells the errors with which a complete clone ends from the others.
+fn interpret(result: ActionResult<()>) -> ActionResult<()> {
     match result {
         Err(ActionError::Write(WriteFailure(mut failure))) => match failure.code.as_deref() {
             Some(NOT_SUPERVISED) => Ok(()),

@@ -11,12 +11,14 @@ use tokio::fs;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, BufWriter};
 use tokio::process::Command;
 
-use super::rows::LOAD_SETTINGS;
-use super::snapshot::{MAX_RUN_TIME, Output, Snapshot, has_given_way, unless_silent};
+use super::exchange::{MAX_RUN_TIME, unless_silent};
+use super::manifest::Manifest;
+use super::snapshot::{Output, Snapshot, is_worth_repeating};
 use crate::mysql::client::address::SslMode;
-use crate::mysql::client::{Session, quote, quote_identifier};
+use crate::mysql::client::{Session, quote, quote_identifier, setup};
 use crate::mysql::server::events::{self, Events};
 use crate::mysql::server::gtid::Gtids;
+use crate::mysql::server::variables::Variable;
 use crate::sdk::action::progress;
 use crate::sdk::action::progress::CopyMeter;
 use crate::sdk::failure::{Failure, one_line};
@@ -50,6 +52,11 @@ const USER_SCHEMAS: &str = "SELECT SCHEMA_NAME FROM information_schema.SCHEMATA 
 const INVALID_VIEWS: &str = "SELECT CONCAT(TABLE_SCHEMA, '.', TABLE_NAME), TABLE_ROWS FROM information_schema.TABLES \
     WHERE TABLE_TYPE = 'VIEW' AND TABLE_COMMENT LIKE '%references invalid%' \
     AND TABLE_SCHEMA NOT IN ('sys', 'information_schema', 'performance_schema')";
+/// Selects a row if the owner's limit could cut a result of `mariadb-dump` short. That program sets its own SQL mode, time
+/// zone and timeouts, but cannot be told to lift this.
+const LIMITS_QUERY: &str = "SELECT @@global.sql_select_limit FROM DUAL WHERE @@global.sql_select_limit < 18446744073709551615 \
+    AND @@global.sql_select_limit < (SELECT COUNT(*) FROM information_schema.COLUMNS) + (SELECT COUNT(*) FROM mysql.proc) \
+    + (SELECT SUM(TABLE_ROWS) FROM information_schema.TABLES WHERE TABLE_SCHEMA = 'mysql')";
 const SIZE_QUERY: &str = "SELECT SUM(DATA_LENGTH) AS bytes FROM information_schema.TABLES";
 /// An empty schema that exists while the server's data is being replaced.
 pub(super) const INCOMPLETE_MARKER: &str = "failoverd_incomplete_copy";
@@ -59,9 +66,9 @@ const PROGRESS_MIB: u64 = 8;
 const CHUNK_BYTES: usize = 1 << 20;
 /// The most that one run of `mariadb-dump` may write. A table's definition has a few kB.
 const MAX_DEFINITION_BYTES: u64 = 512 << 20;
-/// A copy that had to give way starts anew, after a pause for the statement that it gave way to.
+/// A copy that has met a change of the schema starts anew, after a pause for the rest of that migration.
 const MAX_COPIES: u32 = 3;
-const PAUSE_AFTER_GIVING_WAY: Duration = Duration::from_secs(5);
+const PAUSE_BETWEEN_COPIES: Duration = Duration::from_secs(5);
 const MAX_STDERR_BYTES: usize = 64 << 10;
 
 fn find_program(name: &str) -> Result<PathBuf, Failure> {
@@ -83,6 +90,16 @@ pub(crate) async fn check_views(source: &mut Session) -> Result<(), Failure> {
     Err(Failure::refused(format!(
         "the view {} is invalid, so the primary cannot be copied; repair or drop it",
         view.first()
+    )))
+}
+
+/// Fails if `mariadb-dump` would leave out definitions or accounts without an error.
+pub(crate) async fn check_limits(server: &mut Session) -> Result<(), Failure> {
+    let Some(limit) = server.query(LIMITS_QUERY).await?.pop() else { return Ok(()) };
+    Err(Failure::refused(format!(
+        "{} has sql_select_limit = {}, so a dump could be incomplete; run `SET GLOBAL sql_select_limit = DEFAULT` there",
+        server.address.host,
+        limit.first()
     )))
 }
 
@@ -121,7 +138,10 @@ async fn finish(program: Running<'_>, name: &str) -> io::Result<()> {
     let capture = Capture { limit: MAX_STDERR_BYTES, keep: Retain::End };
     let output = program.finish(capture, Instant::now() + MAX_RUN_TIME).await.map_err(io::Error::other)?;
     let errors = output.err.text();
-    let reason = errors.lines().rfind(|line| line.starts_with("ERROR") || line.starts_with(name)).unwrap_or_default();
+    // A program may name itself by its path.
+    let is_own =
+        |line: &str| line.split_once(": ").is_some_and(|(program, _)| program.rsplit('/').next() == Some(name));
+    let reason = errors.lines().rfind(|line| line.starts_with("ERROR") || is_own(line)).unwrap_or_default();
     match output.ending {
         Termination::Code(0) => Ok(()),
         Termination::Code(code) => Err(io::Error::other(format!("{name} failed (exit status: {code}): {reason}"))),
@@ -129,8 +149,7 @@ async fn finish(program: Running<'_>, name: &str) -> io::Result<()> {
     }
 }
 
-/// All of a dump but the rows of the user's tables. It is read at once, right after the snapshot is taken: what changes
-/// between the two would be in the copy, and be replicated again.
+/// All of a dump but the rows of the user's tables. It is read at once, right after the snapshot is taken.
 struct Definitions {
     before_rows: Vec<u8>,
     after_rows: Vec<u8>,
@@ -202,63 +221,78 @@ impl<W: AsyncWrite + Unpin> Output for Transfer<'_, W> {
     }
 }
 
-/// Dumps a server, and returns the position of its snapshot.
+/// Dumps a server, and returns the position of its snapshot and what the dump must hold.
 async fn dump(
     server: &Session,
     ignored_views: &[String],
     mut transfer: Transfer<'_, impl AsyncWrite + Unpin>,
-) -> io::Result<Gtids> {
+) -> io::Result<(Gtids, Manifest)> {
     let mut snapshot = Snapshot::take(server).await?;
-    let definitions = Definitions::read(server, ignored_views).await?;
-    transfer.write(&definitions.before_rows).await?;
-    transfer.write(LOAD_SETTINGS.as_bytes()).await?;
-    snapshot.write_rows(&mut transfer).await?;
-    let position = snapshot.position.clone();
+    let definitions = snapshot.with_its_schema(Definitions::read(server, ignored_views)).await?;
+    for view in ignored_views {
+        transfer.write(format!("-- Left out, because it is invalid: the view {}\n", one_line(view)).as_bytes()).await?;
+    }
+    // The statements of `mariadb-dump` change some of the settings, so they are made again for the rows.
+    for part in [setup::loader().as_bytes(), &definitions.before_rows, setup::loader().as_bytes()] {
+        transfer.write(part).await?;
+    }
+    let rows_at = transfer.total;
+    let tables = snapshot.write_rows(&mut transfer).await?;
+    let (position, catalog) = (snapshot.position.clone(), std::mem::take(&mut snapshot.catalog));
     drop(snapshot);
     transfer.write(&definitions.after_rows).await?;
     let note = format!("-- SET GLOBAL gtid_slave_pos={};\n", quote(&position.last_per_domain()));
     transfer.write(note.as_bytes()).await?;
     unless_silent(transfer.sink.flush()).await?;
-    Ok(position)
+    Ok((position, Manifest { catalog, tables, rows_at, total_bytes: transfer.total }))
 }
 
-/// Dumps a fenced server to a file on the daemon's machine that only its owner can read, and returns the path.
+/// A dump on the daemon's machine that was read back.
+pub(crate) struct SavedDump {
+    pub(crate) path: PathBuf,
+    manifest: Manifest,
+}
+
+/// Dumps a fenced server to a file on the daemon's machine that only its owner can read.
 pub(crate) async fn save(
     context: &ActionContext,
     server: &mut Session,
     directory: Option<&Path>,
     name: &str,
-) -> ActionResult<String> {
+) -> ActionResult<SavedDump> {
     let directory = directory.ok_or_else(|| Failure::refused("there is no directory for them"))?;
     let (path, partial) = (directory.join(format!("{name}.sql")), directory.join(format!("{name}.sql.partial")));
     // Nobody can repair a view on a fenced server, and it holds no rows.
     let views: Vec<String> = server.query(INVALID_VIEWS).await?.iter().map(|row| row.first().to_owned()).collect();
-    let left_out = |view: &String| format!("-- Left out, because it is invalid: the view {}\n", one_line(view));
-    let header: String = views.iter().map(left_out).collect();
+    check_limits(server).await?;
     let expected_bytes = estimate_bytes(server).await?;
     let write = async {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).await?;
         let file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&partial).await?;
         let mut file = BufWriter::new(file);
-        file.write_all(header.as_bytes()).await?;
-        dump(server, &views, Transfer::new(&mut file, Some(directory), expected_bytes)).await?;
+        let (_, mut manifest) = dump(server, &views, Transfer::new(&mut file, Some(directory), expected_bytes)).await?;
         file.get_ref().sync_all().await?;
+        manifest.catalog.remove_views(&views);
+        manifest.check_saved(&partial, server).await?;
         fs::rename(&partial, &path).await?;
-        fs::File::open(directory).await?.sync_all().await
+        fs::File::open(directory).await?.sync_all().await?;
+        Ok(manifest)
     };
     let write = context.acquire_permit()?.spend(write);
-    let result: io::Result<()> = write.await;
-    if let Err(error) = result {
-        let _absent = fs::remove_file(&partial).await;
-        return Err(Failure::refused(format!("cannot write {}: {error}", path.display())).into());
+    let result: io::Result<Manifest> = write.await;
+    match result {
+        Ok(manifest) => Ok(SavedDump { path, manifest }),
+        Err(error) => {
+            let _absent = fs::remove_file(&partial).await;
+            Err(Failure::refused(one_line(&format!("cannot write {}: {error}", path.display()))).into())
+        }
     }
-    Ok(path.display().to_string())
 }
 
 /// Drops the user's schemas, and marks the server as incomplete. Like the dump, this must not reach the binary log.
 async fn clear(context: &ActionContext, server: &mut Session) -> ActionResult<()> {
     // The session then waits for the whole copy.
-    let mut sql = "SET SESSION sql_log_bin = 0, foreign_key_checks = 0, wait_timeout = 604800".to_owned();
+    let mut sql = format!("{}; {}", setup::FOR_LOCAL_CHANGES, setup::FOR_LONG_WAIT);
     sql += &format!("; CREATE DATABASE IF NOT EXISTS {INCOMPLETE_MARKER}");
     let schemas = server.query(USER_SCHEMAS).await?;
     for schema in schemas.iter().filter(|schema| schema.first() != INCOMPLETE_MARKER) {
@@ -275,12 +309,15 @@ fn loader(server: &Session, input: Stdio) -> Result<Command, Failure> {
 }
 
 /// Loads the saved dump again.
-async fn restore(context: &ActionContext, server: &mut Session, saved: fs::File) -> ActionResult<()> {
+async fn restore(context: &ActionContext, server: &mut Session, saved: &SavedDump) -> ActionResult<()> {
     progress::report("loading its former data again");
-    let input = saved.into_std().await.into();
-    let mut loader = loader(server, input)?;
+    let file = fs::File::open(&saved.path).await.map_err(|error| Failure::refused(error.to_string()))?;
+    let mut loader = loader(server, file.into_std().await.into())?;
     clear(context, server).await?;
-    let load = context.acquire_permit()?.spend(async move { finish(Running::start(&mut loader)?, CLIENT).await });
+    let load = context.acquire_permit()?.spend(async move {
+        finish(Running::start(&mut loader)?, CLIENT).await?;
+        saved.manifest.check_loaded(server).await
+    });
     let result: io::Result<()> = load.await;
     Ok(result.map_err(|error| Failure::refused(error.to_string()))?)
 }
@@ -289,12 +326,12 @@ async fn restore(context: &ActionContext, server: &mut Session, saved: fs::File)
 async fn settle_events(context: &ActionContext, server: &mut Session, was_scheduler_on: bool) -> ActionResult<()> {
     Events::fetch(server).await?.suspend(context, server).await?;
     if was_scheduler_on {
-        server.execute(context, "SET GLOBAL event_scheduler = ON").await?;
+        server.execute(context, &Variable::EventScheduler.set("ON")).await?;
     }
     Ok(())
 }
 
-/// Clears the server, and loads a dump of `source`. The inner result is that of the transfer.
+/// Clears the server, loads a dump of `source`, and reads it back. The inner result is that of the transfer.
 async fn load(context: &ActionContext, server: &mut Session, source: &mut Session) -> ActionResult<io::Result<Gtids>> {
     let (mut loader, expected_bytes) = (loader(server, Stdio::piped())?, estimate_bytes(source).await?);
     clear(context, server).await?;
@@ -308,7 +345,9 @@ async fn load(context: &ActionContext, server: &mut Session, source: &mut Sessio
                 position => Ok(position),
             }
         };
-        tokio::try_join!(feed, finish(program, CLIENT))?.0
+        let (position, manifest) = tokio::try_join!(feed, finish(program, CLIENT))?.0?;
+        manifest.check_loaded(server).await?;
+        Ok(position)
     };
     let load = context.acquire_permit()?.spend(load);
     Ok(load.await)
@@ -321,19 +360,19 @@ pub(crate) async fn copy(
     server: &mut Session,
     source: &mut Session,
     known: &Gtids,
-    saved: Option<&str>,
+    saved: Option<&SavedDump>,
 ) -> ActionResult<()> {
     let was_scheduler_on = events::is_scheduler_on(server).await?;
     if was_scheduler_on {
-        server.execute(context, "SET GLOBAL event_scheduler = OFF").await?;
+        server.execute(context, &Variable::EventScheduler.set("OFF")).await?;
     }
     // The source's session is idle during each transfer.
-    source.query("SET SESSION wait_timeout = 604800").await?;
+    source.query(setup::FOR_LONG_WAIT).await?;
     let mut result = load(context, server, source).await?;
     for _ in 1..MAX_COPIES {
-        let Some(error) = result.as_ref().err().filter(|error| has_given_way(error)) else { break };
+        let Some(error) = result.as_ref().err().filter(|error| is_worth_repeating(error)) else { break };
         progress::report(&one_line(&format!("the copy starts anew, because {error}")));
-        tokio::time::sleep(PAUSE_AFTER_GIVING_WAY).await;
+        tokio::time::sleep(PAUSE_BETWEEN_COPIES).await;
         result = load(context, server, source).await?;
     }
     let unmark = format!("SET SESSION sql_log_bin = 0; DROP DATABASE {INCOMPLETE_MARKER}");
@@ -341,17 +380,20 @@ pub(crate) async fn copy(
         Ok(position) => position,
         Err(error) => {
             let mut reason = one_line(&format!("the copy of the source failed: {error}"));
-            if let Some(path) = saved
-                && let Ok(file) = fs::File::open(path).await
-            {
-                match restore(context, server, file).await {
-                    Ok(()) => {
-                        settle_events(context, server, was_scheduler_on).await?;
-                        server.execute(context, &unmark).await?;
-                        reason += "; the server has its own data again";
-                    }
+            let mut has_own_data = false;
+            if let Some(saved) = saved {
+                match restore(context, server, saved).await {
+                    Ok(()) => has_own_data = true,
                     Err(error) => reason += &format!("; its own data could not be loaded again: {error}"),
                 }
+            }
+            let mut settled = settle_events(context, server, was_scheduler_on).await;
+            if has_own_data && settled.is_ok() {
+                settled = server.execute(context, &unmark).await;
+                reason += "; the server has its own data again";
+            }
+            if let Err(error) = settled {
+                reason += &format!("; it stays marked as incomplete: {error}");
             }
             // Each copy reads all of the live primary, so the step does not repeat it.
             return Err(ActionError::refused(reason));

@@ -1,14 +1,21 @@
 //! Saves a server that has diverged from its source, and replaces its data. Neither product can rewind.
 
+mod catalog;
 pub(super) mod clone;
+mod digest;
 pub(super) mod dump;
+mod exchange;
 pub(super) mod link;
 mod listing;
+mod manifest;
 pub(super) mod pair;
+pub(super) mod password;
 pub(super) mod record;
 mod rows;
 mod snapshot;
+mod staging;
 pub(super) mod steps;
+mod table;
 
 use crate::mysql::client::error::ClientError;
 use crate::mysql::client::{Flavor, Session};

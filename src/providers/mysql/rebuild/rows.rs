@@ -1,14 +1,13 @@
-//! Writes the rows of a MariaDB table as statements that store the same bytes again.
+//! Writes the rows of a MariaDB table as statements that store the same bytes again, and reads them back.
 //!
 //! `mariadb-dump` cannot do that. It reads a `FLOAT` as the six digits that the server prints, so 12345.67 returns as
 //! 12345.7. And it writes a row as one statement of twice the row's size, which the server may refuse to load.
 
-use crate::mysql::client::quote_identifier;
+use std::collections::BTreeMap;
 
-/// Sets up the session that loads the statements. The source may hold rows that its own rules would refuse today, such as
-/// a zero in an `AUTO_INCREMENT` column or the 30th of February, and the copy must hold them too.
-pub(super) const LOAD_SETTINGS: &str = "SET NAMES utf8mb4;\nSET SESSION time_zone = '+00:00', \
-    sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES', foreign_key_checks = 0, check_constraint_checks = 0;\n";
+use super::digest::Digest;
+use super::staging::Staging;
+use super::table::{Encoding, Table};
 
 /// A statement ends when it has this size. Each costs the loader a round trip.
 const STATEMENT_BYTES: usize = 1 << 20;
@@ -17,62 +16,13 @@ const PIECE_BYTES: usize = 1 << 20;
 /// The values of such a row that are shorter stay in its statement.
 const SHORT_VALUE_BYTES: usize = 256;
 
-/// How the values of a column are read and written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Encoding {
-    /// Integers and decimals, which the server prints in full.
-    Digits,
-    /// Read as a `DOUBLE` without a scale, which the server prints with all its digits. Every `FLOAT` is one exactly.
-    Double,
-    /// Read as the number that is stored: the labels of `ENUM` and `SET` can be ambiguous.
-    Bits,
-    /// Dates, addresses and UTF-8, which stay readable in a saved copy.
-    Text,
-    /// Like [`Self::Text`] where a value is ASCII, and otherwise like [`Self::Bytes`].
-    Ascii,
-    /// Written in hexadecimal, which the server stores without converting it to the column's character set.
-    Bytes,
-}
-
-/// A column whose values are stored, and not generated.
-#[derive(Debug)]
-pub(super) struct Column {
-    name: String,
-    encoding: Encoding,
-}
-
-impl Column {
-    /// Takes the values of `information_schema.COLUMNS`.
-    pub(super) fn new(name: &str, data_type: &str, character_set: &str) -> Self {
-        let encoding = match data_type {
-            "tinyint" | "smallint" | "mediumint" | "int" | "bigint" | "decimal" => Encoding::Digits,
-            "float" | "double" => Encoding::Double,
-            "bit" | "enum" | "set" => Encoding::Bits,
-            "date" | "time" | "datetime" | "timestamp" | "year" | "inet4" | "inet6" | "uuid" => Encoding::Text,
-            _ if character_set.starts_with("utf8") => Encoding::Text,
-            // These agree with UTF-8 only in ASCII.
-            _ if ["ascii", "latin1"].contains(&character_set) => Encoding::Ascii,
-            _ => Encoding::Bytes,
-        };
-        Self { name: quote_identifier(name), encoding }
-    }
-
-    fn selected(&self) -> String {
-        match self.encoding {
-            Encoding::Double => format!("CAST({} AS DOUBLE)", self.name),
-            Encoding::Bits => format!("CAST({} AS UNSIGNED)", self.name),
-            _ => self.name.clone(),
-        }
-    }
-
-    fn write_literal(&self, value: &[u8], out: &mut Vec<u8>) {
-        match self.encoding {
-            // A server that sends anything else as a number must not write our statements.
-            Encoding::Digits | Encoding::Bits if is_number(value) => out.extend_from_slice(value),
-            Encoding::Double | Encoding::Text if str::from_utf8(value).is_ok() => write_text(value, out),
-            Encoding::Ascii if value.is_ascii() => write_text(value, out),
-            _ => write_hex(value, out),
-        }
+fn write_literal(encoding: Encoding, value: &[u8], out: &mut Vec<u8>) {
+    match encoding {
+        // A server that sends anything else as a number must not write our statements.
+        Encoding::Digits | Encoding::Bits if is_number(value) => out.extend_from_slice(value),
+        Encoding::Double | Encoding::Text if str::from_utf8(value).is_ok() => write_text(value, out),
+        Encoding::Ascii if value.is_ascii() => write_text(value, out),
+        _ => write_hex(value, out),
     }
 }
 
@@ -122,50 +72,38 @@ fn write_in_pieces(variable: &str, value: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(check.as_bytes());
 }
 
-/// A table, and its stored columns in their order.
-#[derive(Debug)]
-pub(super) struct Table {
-    pub(super) schema: String,
-    pub(super) name: String,
-    pub(super) columns: Vec<Column>,
-}
-
-impl Table {
-    fn quoted(&self) -> String {
-        format!("{}.{}", quote_identifier(&self.schema), quote_identifier(&self.name))
-    }
-
-    /// Returns the query for all rows. Its session must send them unconverted, and times in UTC.
-    pub(super) fn select(&self) -> String {
-        let columns: Vec<String> = self.columns.iter().map(Column::selected).collect();
-        format!("SELECT SQL_NO_CACHE {} FROM {}", columns.join(", "), self.quoted())
-    }
-}
-
-/// Turns the rows of [`Table::select`] into `INSERT` statements.
+/// Turns the rows of [`Table::select`] into `INSERT` statements, with one row on each line. The server ignores the values
+/// of generated columns, but a saved copy should show them.
 pub(super) struct Inserts<'a> {
     table: &'a Table,
+    staging: Option<Staging>,
     head: String,
     /// The statement that has not ended yet.
     open: Vec<u8>,
 }
 
 impl<'a> Inserts<'a> {
-    pub(super) fn new(table: &'a Table) -> Self {
-        let columns: Vec<&str> = table.columns.iter().map(|column| column.name.as_str()).collect();
-        Self {
-            table,
-            head: format!("INSERT INTO {} ({}) VALUES\n", table.quoted(), columns.join(", ")),
-            open: Vec::new(),
-        }
+    /// `default_zone` is the source's `time_zone`.
+    pub(super) fn new(table: &'a Table, default_zone: &str) -> Self {
+        let staging = table.depends_on_time_zone().then(|| Staging::new(table, default_zone));
+        let (name, columns) = match &staging {
+            Some(staging) => (staging.name.clone(), staging.columns.clone()),
+            None => (table.quoted(), table.stored().map(|column| column.name.clone()).collect()),
+        };
+        Self { table, staging, head: format!("INSERT INTO {name} ({}) VALUES\n", columns.join(", ")), open: Vec::new() }
+    }
+
+    /// Returns the statements that come before the first row.
+    pub(super) fn begin(&self) -> Vec<u8> {
+        self.staging.as_ref().map(|staging| staging.create.clone().into_bytes()).unwrap_or_default()
     }
 
     /// Adds a row, in which `None` is NULL. Returns the statements that are complete.
     pub(super) fn add(&mut self, row: &[Option<&[u8]>]) -> Vec<u8> {
         let is_large = row.iter().flatten().map(|value| value.len()).sum::<usize>() > PIECE_BYTES;
-        let mut complete = if is_large { self.finish() } else { Vec::new() };
+        let mut complete = if is_large { self.end_statement() } else { Vec::new() };
         self.open.extend_from_slice(if self.open.is_empty() { self.head.as_bytes() } else { b",\n" });
-        for (index, (column, value)) in self.table.columns.iter().zip(row).enumerate() {
+        for (index, (column, value)) in self.table.stored().zip(row).enumerate() {
             self.open.push(if index == 0 { b'(' } else { b',' });
             match value {
                 None => self.open.extend_from_slice(b"NULL"),
@@ -174,39 +112,129 @@ impl<'a> Inserts<'a> {
                     write_in_pieces(&variable, value, &mut complete);
                     self.open.extend_from_slice(variable.as_bytes());
                 }
-                Some(value) => column.write_literal(value, &mut self.open),
+                Some(value) => write_literal(column.encoding, value, &mut self.open),
             }
         }
         self.open.push(b')');
         // The next large row uses the same variables.
         if is_large || self.open.len() >= STATEMENT_BYTES {
-            complete.append(&mut self.finish());
+            complete.append(&mut self.end_statement());
         }
         complete
     }
 
     /// Ends the open statement, and returns it.
-    pub(super) fn finish(&mut self) -> Vec<u8> {
+    fn end_statement(&mut self) -> Vec<u8> {
         if !self.open.is_empty() {
             self.open.extend_from_slice(b";\n");
+            self.open.extend(self.staging.iter().flat_map(|staging| staging.drain.bytes()));
         }
         std::mem::take(&mut self.open)
     }
+
+    /// Returns the last statements.
+    pub(super) fn finish(mut self) -> Vec<u8> {
+        let mut statements = self.end_statement();
+        statements.extend(self.staging.iter().flat_map(|staging| staging.drop.bytes()));
+        statements
+    }
+}
+
+/// Reads the statements of [`Inserts`] for one table, and adds up the rows that a server would find in them.
+#[derive(Default)]
+pub(super) struct Decoder {
+    pub(super) digest: Digest,
+    /// The values that were sent in pieces.
+    variables: BTreeMap<Vec<u8>, Vec<u8>>,
+}
+
+impl Decoder {
+    /// A line that is neither a row nor a piece of a value adds nothing.
+    pub(super) fn add_line(&mut self, line: &[u8]) {
+        if let Some(assignment) = line.strip_prefix(b"SET ") {
+            self.add_piece(assignment);
+        } else if let Some(row) = line.strip_prefix(b"(").and_then(|values| self.read_row(values)) {
+            self.digest.add(&row.iter().map(Option::as_deref).collect::<Vec<_>>());
+        }
+    }
+
+    fn add_piece(&mut self, assignment: &[u8]) -> Option<()> {
+        let (name, rest) = split_before(assignment, b" ")?;
+        let value = self.variables.entry(name.to_vec()).or_default();
+        if rest.starts_with(b" = x''") {
+            value.clear();
+        } else {
+            value.extend(read_hex(split_before(rest, b"'")?.1.get(1..)?)?.0);
+        }
+        Some(())
+    }
+
+    fn read_row(&self, mut rest: &[u8]) -> Option<Vec<Option<Vec<u8>>>> {
+        let mut row = Vec::new();
+        loop {
+            let (value, after) = match rest {
+                [b'\'', text @ ..] => read_text(text).map(|(value, after)| (Some(value), after))?,
+                [b'x', b'\'', digits @ ..] => read_hex(digits).map(|(value, after)| (Some(value), after))?,
+                _ => match split_before(rest, b",)")? {
+                    (b"NULL", after) => (None, after),
+                    (number, after) if is_number(number) => (Some(number.to_vec()), after),
+                    (variable, after) => (Some(self.variables.get(variable)?.clone()), after),
+                },
+            };
+            row.push(value);
+            if matches!(after, b"),\n" | b");\n") {
+                return Some(row);
+            }
+            rest = after.strip_prefix(b",")?;
+        }
+    }
+}
+
+/// Splits `text` before the first of the bytes `ends`.
+fn split_before<'a>(text: &'a [u8], ends: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
+    Some(text.split_at(text.iter().position(|byte| ends.contains(byte))?))
+}
+
+/// Reads what [`write_text`] writes after its first quote. Returns the value and the rest.
+fn read_text(mut text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
+    let mut value = Vec::new();
+    loop {
+        let (byte, rest) = match text {
+            [b'\'', rest @ ..] => return Some((value, rest)),
+            [b'\\', b'0', rest @ ..] => (b'\0', rest),
+            [b'\\', b'n', rest @ ..] => (b'\n', rest),
+            [b'\\', b'r', rest @ ..] => (b'\r', rest),
+            [b'\\', byte, rest @ ..] | [byte, rest @ ..] => (*byte, rest),
+            [] => return None,
+        };
+        value.push(byte);
+        text = rest;
+    }
+}
+
+/// The same for [`write_hex`].
+fn read_hex(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
+    let (digits, rest) = split_before(text, b"'")?;
+    let digit = |byte: &u8| u8::try_from(char::from(*byte).to_digit(16)?).ok();
+    let value = digits.chunks(2).map(|pair| Some((digit(pair.first()?)? << 4) | digit(pair.get(1)?)?));
+    Some((value.collect::<Option<_>>()?, rest.get(1..)?))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::mysql::rebuild::table::Column;
 
     fn table(columns: &[(&str, &str)]) -> Table {
-        let columns = columns.iter().map(|(data_type, character_set)| Column::new(data_type, data_type, character_set));
+        let columns =
+            columns.iter().map(|(data_type, character_set)| Column::new(data_type, data_type, character_set, None));
         Table { schema: "sh`op".into(), name: "t".into(), columns: columns.collect() }
     }
 
     #[test]
     fn values_of_a_server_stay_values() {
         let table = table(&[("int", ""), ("text", "utf8mb4"), ("char", "latin1")]);
-        let mut inserts = Inserts::new(&table);
+        let mut inserts = Inserts::new(&table, "SYSTEM");
         assert!(inserts.add(&[Some(b"-1"), Some(b"a'; \\\n"), Some(b"\xe9")]).is_empty());
         assert!(inserts.add(&[Some(b"1); DO (1"), Some(b"\xff'"), None]).is_empty());
         assert_eq!(
@@ -219,8 +247,35 @@ mod tests {
     #[test]
     fn no_statement_grows_with_its_row() {
         let (table, value) = (table(&[("int", ""), ("longblob", "")]), vec![0; 3 * PIECE_BYTES]);
-        let statements = Inserts::new(&table).add(&[Some(b"1"), Some(&value)]);
+        let statements = Inserts::new(&table, "SYSTEM").add(&[Some(b"1"), Some(&value)]);
         assert!(statements.split(|byte| *byte == b'\n').all(|line| line.len() < 2 * PIECE_BYTES + 100));
         assert!(statements.ends_with(b"(1,@value1);\n"));
+    }
+
+    #[test]
+    fn statements_read_back_as_their_rows_unless_a_byte_has_changed() {
+        let (table, large) = (table(&[("int", ""), ("text", "utf8mb4"), ("blob", "")]), vec![7; PIECE_BYTES + 9]);
+        let rows: [[Option<&[u8]>; 3]; 4] = [
+            [Some(b"-1"), Some(b"a'),\n(\\\0\r"), Some(b"")],
+            [Some(b"2"), None, Some(&large)],
+            [None, Some(b"NULL"), Some(&large)],
+            [Some(b"41"), Some(b""), Some(b"\xff")],
+        ];
+        let (mut inserts, mut expected, mut text) = (Inserts::new(&table, "SYSTEM"), Digest::default(), Vec::new());
+        for row in &rows {
+            expected.add(row);
+            text.extend(inserts.add(row));
+        }
+        text.extend(inserts.finish());
+        let read = |text: &str| {
+            let mut decoder = Decoder::default();
+            text.split_inclusive('\n').for_each(|line| decoder.add_line(line.as_bytes()));
+            decoder.digest
+        };
+        let text = String::from_utf8(text).unwrap();
+        assert_eq!(read(&text), expected);
+        for (from, to) in [("(41", "(42"), ("0707'", "0708'"), ("'NULL'", "NULL"), ("x'FF');", "x'FF'")] {
+            assert_ne!(read(&text.replacen(from, to, 1)), expected, "{from}");
+        }
     }
 }

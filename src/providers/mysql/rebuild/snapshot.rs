@@ -8,47 +8,37 @@ use std::time::{Duration, Instant};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Value};
 
-use super::rows::{Column, Inserts, Table};
+use super::catalog::{Catalog, SYSTEM_SCHEMAS};
+use super::digest::Digest;
+use super::exchange::{MAX_RUN_TIME, MAX_SILENCE, answer, connect_reader, unless_silent};
+use super::manifest::CopiedTable;
+use super::rows::Inserts;
+use super::table::{Column, Generated, Table};
 use crate::mysql::client::error::ClientError;
 use crate::mysql::client::row::Row;
-use crate::mysql::client::{Flavor, Session, quote};
+use crate::mysql::client::{Flavor, Session, quote, setup};
 use crate::mysql::server::gtid::Gtids;
+use crate::sdk::hex;
 
-/// The reader may wait for a slow loader, and a table may take hours. The owner's limits are for the owner's clients.
-const BEGIN: &str = "SET NAMES utf8mb4; SET SESSION time_zone = '+00:00', sql_mode = '', sql_select_limit = 18446744073709551615, sql_big_selects = 1, \
-    max_statement_time = 0, net_write_timeout = 3600, wait_timeout = 604800, idle_transaction_timeout = 0, \
-    idle_readonly_transaction_timeout = 0; SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ; \
-    START TRANSACTION WITH CONSISTENT SNAPSHOT; SAVEPOINT unlocked";
-/// `mysql` is left to `mariadb-dump`.
-const USER_SCHEMAS: &str = "TABLE_SCHEMA NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')";
+const BEGIN: &str = "START TRANSACTION WITH CONSISTENT SNAPSHOT; SAVEPOINT unlocked";
 /// The rows of these engines are those of other tables or servers.
 const FOREIGN_ENGINES: &str = "'MRG_MyISAM', 'FEDERATED', 'SPIDER', 'CONNECT', 'SPHINX', 'OQGRAPH'";
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
-/// The step's own timeout usually comes first.
-pub(super) const MAX_RUN_TIME: Duration = Duration::from_hours(7 * 24);
-/// There are no keepalives for the programs of a copy, and the system's take two hours to find a broken line.
-const MAX_SILENCE: Duration = Duration::from_mins(5);
-/// `ER_TABLE_DEF_CHANGED`: the table was rebuilt after the snapshot was taken.
-const TABLE_CHANGED: u16 = 1412;
-
-/// Fails if `transfer` does not end within five minutes.
-pub(super) async fn unless_silent<T>(transfer: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let silent = |_| io::Error::new(io::ErrorKind::TimedOut, "no data has moved for five minutes");
-    tokio::time::timeout(MAX_SILENCE, transfer).await.map_err(silent)?
-}
+/// The errors of a table that was rebuilt or dropped, or has lost a column, after the snapshot was taken.
+const TABLE_CHANGED: [u16; 4] = [1412, 1146, 1049, 1054];
 
 /// True if a new snapshot may succeed where this error has ended one.
-pub(super) fn has_given_way(error: &io::Error) -> bool {
+pub(super) fn is_worth_repeating(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::ResourceBusy
 }
 
 fn given_way(table: &Table) -> io::Error {
-    let reason = format!("it gave way to a statement that changes or locks the table {}.{}", table.schema, table.name);
+    let reason = format!("it gave way to a statement that changes or locks the table {}", table.full_name());
     io::Error::new(io::ErrorKind::ResourceBusy, reason)
 }
 
-async fn answer<T>(request: impl Future<Output = mysql_async::Result<T>>) -> io::Result<T> {
-    unless_silent(async { request.await.map_err(|error| io::Error::other(ClientError::from(error))) }).await
+fn changed(object: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::ResourceBusy, format!("{object} was changed after the snapshot was taken"))
 }
 
 /// Takes the statements of a copy.
@@ -62,6 +52,10 @@ pub(super) struct Snapshot {
     /// A second connection, since the reader is busy with its rows.
     watcher: Session,
     pub(super) position: Gtids,
+    /// The objects from just before the snapshot.
+    pub(super) catalog: Catalog,
+    /// The source's global `time_zone`.
+    default_zone: String,
     tables: Vec<Table>,
 }
 
@@ -70,13 +64,25 @@ impl Snapshot {
     pub(super) async fn take(session: &Session) -> io::Result<Self> {
         let watcher = Session::open(&session.address, std::slice::from_ref(&session.ip), Instant::now() + MAX_RUN_TIME);
         let mut watcher = unless_silent(async { watcher.await.map_err(io::Error::other) }).await?;
-        watcher.query("SET SESSION wait_timeout = 604800").await.map_err(io::Error::other)?;
-        let mut reader = answer(session.connect_for_large_rows()).await?;
+        let zone = watcher.query(&format!("SELECT @@global.time_zone; {}", setup::FOR_LONG_WAIT)).await;
+        let default_zone = zone.map_err(io::Error::other)?.pop().unwrap_or_default().first().to_owned();
+        let mut reader = connect_reader(session).await?;
+        let catalog = Catalog::read_settled(&mut reader).await?;
         answer(reader.query_drop(BEGIN)).await?;
         let position = read_position(&mut reader).await?;
-        let tables = list_tables(&mut reader).await?;
-        answer(reader.query_drop("SET SESSION character_set_results = binary")).await?;
-        Ok(Self { reader, watcher, position, tables })
+        Ok(Self { reader, watcher, position, catalog, default_zone, tables: Vec::new() })
+    }
+
+    /// Lists the tables, and returns the result of `reading` unless the schema has changed by then.
+    ///
+    /// Definitions are not part of a snapshot. A change after it would be in the copy, and then be replicated again.
+    pub(super) async fn with_its_schema<T>(&mut self, reading: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+        let (tables, result) = tokio::join!(list_tables(&mut self.reader), reading);
+        if let Some(object) = self.catalog.change_until(&Catalog::read(&mut self.reader).await?) {
+            return Err(changed(&object));
+        }
+        self.tables = tables?;
+        result
     }
 
     /// Writes the rows of all tables.
@@ -84,31 +90,38 @@ impl Snapshot {
     /// A table is locked against `ALTER TABLE` while it is read, and every client that comes after such a statement waits
     /// behind it. So a deploy would stop the primary's clients for as long as the table takes, and the copy gives way
     /// (`mariadb_copy_gives_way_to_a_migration`).
-    pub(super) async fn write_rows(&mut self, output: &mut impl Output) -> io::Result<()> {
+    pub(super) async fn write_rows(&mut self, output: &mut impl Output) -> io::Result<Vec<CopiedTable>> {
+        answer(self.reader.query_drop("SET SESSION character_set_results = binary")).await?;
         let (reader_id, watcher) = (self.reader.id(), &mut self.watcher);
-        let (current, mut watched) = tokio::sync::watch::channel(None);
+        let (current, mut watched) = tokio::sync::watch::channel(None::<usize>);
         let read = async {
-            for table in &self.tables {
-                current.send_replace(Some(table));
-                write_table(&mut self.reader, table, output).await?;
+            let mut written = Vec::new();
+            for (index, table) in self.tables.iter().enumerate() {
+                current.send_replace(Some(index));
+                let (version, inserts) =
+                    (self.catalog.version_of(&table.full_name()), Inserts::new(table, &self.default_zone));
+                written.push(write_table(&mut self.reader, table, version, inserts, output).await?);
             }
-            Ok(())
+            io::Result::Ok(written)
         };
         let watch = async {
             loop {
                 tokio::time::sleep(WATCH_INTERVAL).await;
-                let Some(table) = *watched.borrow_and_update() else { continue };
+                let Some(index) = *watched.borrow_and_update() else { continue };
+                let table = &self.tables[index];
                 let sessions = watcher.query("SHOW FULL PROCESSLIST").await.map_err(io::Error::other)?;
                 let is_still_read = !watched.has_changed().unwrap_or(true);
                 if is_still_read && sessions.iter().any(|session| waits_for(session, table, reader_id)) {
-                    return Err(given_way(table));
+                    return io::Result::<Vec<_>>::Err(given_way(table));
                 }
             }
         };
-        tokio::select! {
-            result = read => result,
-            result = watch => result,
-        }
+        let written: Vec<(Digest, u64)> = tokio::select! {
+            result = read => result?,
+            result = watch => result?,
+        };
+        let tables = std::mem::take(&mut self.tables).into_iter().zip(written);
+        Ok(tables.map(|(table, (digest, bytes))| CopiedTable { table, digest, bytes }).collect())
     }
 }
 
@@ -152,19 +165,24 @@ async fn read_position(reader: &mut Conn) -> io::Result<Gtids> {
 
 async fn list_tables(reader: &mut Conn) -> io::Result<Vec<Table>> {
     let query = format!(
-        "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE {USER_SCHEMAS} \
+        "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_SCHEMA NOT IN {SYSTEM_SCHEMAS} \
          AND TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED') AND IFNULL(ENGINE, '') NOT IN ({FOREIGN_ENGINES})"
     );
     let names: BTreeSet<(String, String)> = answer(reader.query(query)).await?.into_iter().collect();
     // A join would compare the names without their case.
     let query = format!(
-        "SELECT TABLE_SCHEMA, TABLE_NAME, COLUMN_NAME, DATA_TYPE, IFNULL(CHARACTER_SET_NAME, '') \
-         FROM information_schema.COLUMNS WHERE {USER_SCHEMAS} AND IS_GENERATED = 'NEVER' ORDER BY ORDINAL_POSITION"
+        "SELECT TABLE_SCHEMA, TABLE_NAME, COLUMN_NAME, DATA_TYPE, IFNULL(CHARACTER_SET_NAME, ''), \
+         CONCAT_WS(' COLLATE ', COLUMN_TYPE, COLLATION_NAME), GENERATION_EXPRESSION, EXTRA LIKE '%STORED%' \
+         FROM information_schema.COLUMNS WHERE TABLE_SCHEMA NOT IN {SYSTEM_SCHEMAS} \
+         AND IFNULL(GENERATION_EXPRESSION, '') NOT IN ('ROW START', 'ROW END') ORDER BY ORDINAL_POSITION"
     );
     let mut columns: BTreeMap<(String, String), Vec<Column>> = BTreeMap::new();
-    for row in answer(reader.query::<(String, String, String, String, String), _>(query)).await? {
-        let (schema, table, name, data_type, character_set) = row;
-        columns.entry((schema, table)).or_default().push(Column::new(&name, &data_type, &character_set));
+    for row in
+        answer(reader.query::<(String, String, String, String, String, String, Option<String>, bool), _>(query)).await?
+    {
+        let (schema, table, name, data_type, character_set, sql_type, expression, is_stored) = row;
+        let generated = expression.map(|expression| Generated { sql_type, expression, is_stored });
+        columns.entry((schema, table)).or_default().push(Column::new(&name, &data_type, &character_set, generated));
     }
     let table = |key: (String, String)| match (columns.remove(&key), key) {
         (Some(columns), (schema, name)) => Ok(Table { schema, name, columns }),
@@ -173,24 +191,50 @@ async fn list_tables(reader: &mut Conn) -> io::Result<Vec<Table>> {
     names.into_iter().map(table).collect()
 }
 
-async fn write_table(reader: &mut Conn, table: &Table, output: &mut impl Output) -> io::Result<()> {
+/// Writes the rows of a table that must still have this `version`. Returns their digest, and the length of the statements.
+async fn write_table(
+    reader: &mut Conn,
+    table: &Table,
+    version: Option<&str>,
+    mut inserts: Inserts<'_>,
+    output: &mut impl Output,
+) -> io::Result<(Digest, u64)> {
+    let has_changed = || changed(&format!("the table {}", table.full_name()));
     let explain = |error: mysql_async::Error| match ClientError::from(error) {
-        ClientError::Server { code: TABLE_CHANGED, .. } => given_way(table),
-        error => io::Error::other(format!("{}.{}: {error}", table.schema, table.name)),
+        ClientError::Server { code, .. } if TABLE_CHANGED.contains(&code) => has_changed(),
+        error => io::Error::other(format!("{}: {error}", table.full_name())),
     };
-    // The rollback releases the table's lock, and keeps the snapshot.
-    let query = format!("{}; ROLLBACK TO SAVEPOINT unlocked", table.select());
+    // The first statement locks the table, so the version is that of the table whose rows follow. The rollback releases
+    // the lock, and keeps the snapshot. All of it is one round trip.
+    let query = format!(
+        "SELECT SQL_NO_CACHE 1 FROM {} LIMIT 0; SELECT IFNULL(CREATE_TIME, '') FROM information_schema.TABLES \
+         WHERE TABLE_SCHEMA = _utf8mb4 x'{}' AND TABLE_NAME = _utf8mb4 x'{}'; {}; ROLLBACK TO SAVEPOINT unlocked",
+        table.quoted(),
+        hex::encode(table.schema.as_bytes()),
+        hex::encode(table.name.as_bytes()),
+        table.select()
+    );
     let mut rows = unless_silent(async { reader.query_iter(query).await.map_err(explain) }).await?;
-    let mut inserts = Inserts::new(table);
+    unless_silent(async { rows.collect::<u8>().await.map_err(explain) }).await?;
+    let current: Vec<String> = unless_silent(async { rows.collect().await.map_err(explain) }).await?;
+    if current.first().map(String::as_str) != version {
+        return Err(has_changed());
+    }
+    let (mut digest, mut bytes, mut statements) = (Digest::default(), 0, inserts.begin());
     while let Some(row) = unless_silent(async { rows.next().await.map_err(explain) }).await? {
         // In the text protocol, each value is NULL or bytes.
         let value =
             |index| if let Some(Value::Bytes(bytes)) = row.as_ref(index) { Some(bytes.as_slice()) } else { None };
-        let statements = inserts.add(&(0..row.len()).map(value).collect::<Vec<_>>());
+        let values: Vec<_> = (0..row.len()).map(value).collect();
+        digest.add(&values);
+        statements.append(&mut inserts.add(&values));
         if !statements.is_empty() {
-            output.write(&statements).await?;
+            bytes += statements.len() as u64;
+            output.write(&std::mem::take(&mut statements)).await?;
         }
     }
     unless_silent(async { rows.drop_result().await.map_err(explain) }).await?;
-    output.write(&inserts.finish()).await
+    statements.append(&mut inserts.finish());
+    output.write(&statements).await?;
+    Ok((digest, bytes + statements.len() as u64))
 }

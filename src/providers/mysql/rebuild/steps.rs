@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use super::dump::SavedDump;
 use super::link::Link;
 use super::pair::Pair;
 use super::record::Record;
@@ -32,6 +33,8 @@ pub(crate) struct Rebuild<'a> {
     pub(crate) pair: &'a mut Pair,
     /// See [`Record::listing`].
     pub(crate) listing: Option<String>,
+    /// The dump that this attempt has taken of a MariaDB server.
+    pub(crate) saved: Option<SavedDump>,
 }
 
 /// Fails if the source could not be copied to the server.
@@ -40,6 +43,7 @@ pub(crate) async fn check_source(pair: &mut Pair) -> Result<(), Failure> {
     if pair.own.flavor == Flavor::Mariadb {
         dump::check_programs()?;
         dump::check_views(&mut pair.source).await?;
+        dump::check_limits(&mut pair.source).await?;
     }
     Ok(())
 }
@@ -102,7 +106,8 @@ impl OldData for Rebuild<'_> {
         let place = match server.flavor {
             Flavor::Mysql => clone::save(context, server, save_to, &name).await?,
             Flavor::Mariadb => {
-                dump::save(context, server, save_to.or(self.clients.local_files().stranded.as_deref()), &name).await?
+                let directory = save_to.or(self.clients.local_files().stranded.as_deref());
+                self.saved.insert(dump::save(context, server, directory, &name).await?).path.display().to_string()
             }
         };
         // A copy of MySQL is on its own machine.
@@ -170,13 +175,12 @@ impl Replacement for Rebuild<'_> {
         Ok(())
     }
 
-    async fn swap(&mut self, receipt: &Receipt) -> ActionResult<()> {
+    async fn swap(&mut self, _receipt: &Receipt) -> ActionResult<()> {
         let (context, Pair { server, own, source, primary }) = (self.context, &mut *self.pair);
         *self.pair = match own.flavor {
             Flavor::Mariadb => {
                 // Only a dump that this attempt has taken of a complete server is loaded again.
-                let saved =
-                    if is_incomplete(server, own).await? { None } else { receipt.stranded().saved_to.as_deref() };
+                let saved = if is_incomplete(server, own).await? { None } else { self.saved.as_ref() };
                 dump::copy(context, server, source, &primary.executed, saved).await?;
                 Pair::connect_checked(context, self.params).await?
             }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::variables::Variable;
 use crate::mysql::client::error::ClientError;
 use crate::mysql::client::row::Row;
 use crate::mysql::client::{Flavor, Session, quote, quote_identifier};
@@ -174,7 +175,7 @@ impl Events {
     ) -> ActionResult<()> {
         let mut statements = Vec::new();
         if !self.is_scheduler_on && schedule.is_some_and(|schedule| schedule.is_scheduler_on) {
-            statements.push("SET GLOBAL event_scheduler = ON".to_owned());
+            statements.push(Variable::EventScheduler.set("ON"));
         }
         for (status, change) in [(Status::Disabled, "DISABLE"), (Status::Enabled, "ENABLE")] {
             statements.extend(self.waiting_with(status, schedule).into_iter().map(|event| event.alter(change)));

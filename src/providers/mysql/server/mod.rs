@@ -13,4 +13,6 @@ pub(super) mod read_only;
 pub(super) mod relay_log;
 pub(super) mod restored;
 pub(super) mod reused_gtids;
+pub(super) mod semi_sync;
 pub(super) mod state;
+pub(super) mod variables;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::events::{Events, SCHEDULER_QUERY};
 use super::state::{SEMI_SYNC_SOURCE, State};
+use super::variables::Variable;
 use crate::mysql::client::error::ClientError;
 use crate::mysql::client::row::Row;
 use crate::mysql::client::{Flavor, Session};
@@ -27,9 +28,9 @@ pub(crate) const MARIADB_SET_BY_SQL: &str = "SELECT LOWER(VARIABLE_NAME) FROM in
 /// The session has ended meanwhile, or is that of a system account.
 const CANNOT_KILL: [Option<&str>; 2] = [Some("1094"), Some("1095")];
 
-/// Returns the statements that set or lift the fence.
-fn statements(state: &State, is_on: bool) -> String {
-    let each = ["super_read_only", "read_only"].into_iter().filter_map(|name| state.set_statement(name, is_on));
+/// Returns the statements that lift the fence. Releases up to 0.5.0 persisted both variables.
+fn lift_statements(state: &State) -> String {
+    let each = [Variable::SuperReadOnly, Variable::ReadOnly].into_iter().filter_map(|variable| variable.remove(state));
     each.collect::<Vec<_>>().join("; ")
 }
 
@@ -37,25 +38,26 @@ fn statements(state: &State, is_on: bool) -> String {
 /// connection ends the sessions that delay it.
 pub(crate) async fn set(context: &ActionContext, session: &mut Session, state: &State) -> ActionResult<()> {
     let (address, ip, id, deadline) = (session.address.clone(), session.ip, session.id(), session.deadline);
-    let mut semi_sync_variable = None;
+    let mut is_semi_sync_released = false;
     // Unlike PERSIST, GLOBAL holds no lock that the second connection needs.
-    let variable = if state.flavor == Flavor::Mysql { "super_read_only" } else { "read_only" };
-    let (sql, persist) = (format!("SET GLOBAL {variable} = 1"), statements(state, true));
+    let variable = if state.flavor == Flavor::Mysql { Variable::SuperReadOnly } else { Variable::ReadOnly };
+    let sql = variable.set("1");
+    let persist = variable.persist_on(state).unwrap_or_else(|| sql.clone());
     // It goes in the same message, but has a result of its own: its failure leaves the server fenced.
     let next = [persist.as_str(), SCHEDULER_QUERY];
     let unblock = async {
         tokio::time::sleep(GRACE).await;
         let mut helper = Session::open(&address, &[ip], deadline).await?;
-        end_sessions(context, &mut helper, id, &mut semi_sync_variable).await
+        end_sessions(context, &mut helper, id, &mut is_semi_sync_released).await
     };
     let mut result = tokio::select! {
         result = session.execute_and_prefetch(context, &sql, &next) => result,
         Err(error) = unblock => Err(ActionError::after_write(error)),
     };
-    if let Some(variable) = semi_sync_variable {
+    if is_semi_sync_released && let Some(statement) = Variable::SemiSyncSource.switch(state, true) {
         // The first connection may still be blocked.
         let mut helper = Session::open(&address, &[ip], deadline).await?;
-        result = result.and(helper.execute(context, &format!("SET GLOBAL {variable} = 1")).await);
+        result = result.and(helper.execute(context, &statement).await);
     }
     result?;
     session.query(&persist).await?;
@@ -95,13 +97,13 @@ pub(crate) async fn kill(context: &ActionContext, session: &mut Session, rows: &
 }
 
 /// Ends all client sessions but `spared`, again and again. A MySQL commit that waits for a semi-synchronous replica
-/// outlives its session, and is released by turning that off: `disabled` then names the variable. Its client has been
+/// outlives its session, and is released by turning that off: `is_released` then says so. Its client has been
 /// disconnected by then, so it gets no acknowledgement.
 async fn end_sessions(
     context: &ActionContext,
     session: &mut Session,
     spared: u32,
-    disabled: &mut Option<String>,
+    is_released: &mut bool,
 ) -> ActionResult<Infallible> {
     loop {
         kill_by_command(context, session, CLIENT_COMMANDS, spared).await?;
@@ -109,11 +111,11 @@ async fn end_sessions(
         let state = State::fetch(session).await?;
         let is_waiting =
             state.variables.is_on(SEMI_SYNC_SOURCE) && state.status.is_on("rpl_semi_sync_source_wait_sessions");
-        if let Some(variable) = state.variables.name(SEMI_SYNC_SOURCE)
+        if let Some(statement) = Variable::SemiSyncSource.switch(&state, false)
             && is_waiting
         {
-            *disabled = Some(variable.to_owned());
-            session.execute(context, &format!("SET GLOBAL {variable} = 0")).await?;
+            *is_released = true;
+            session.execute(context, &statement).await?;
         }
     }
 }
@@ -155,12 +157,12 @@ pub(crate) async fn restart_problem(
 
 /// Makes a stopped replica forget its source, and then take writes.
 pub(crate) async fn detach_and_lift(context: &ActionContext, session: &mut Session, state: &State) -> ActionResult<()> {
-    session.execute(context, &format!("RESET REPLICA ALL; {}", statements(state, false))).await
+    session.execute(context, &format!("RESET REPLICA ALL; {}", lift_statements(state))).await
 }
 
 /// Makes the server writable.
 pub(crate) async fn lift(context: &ActionContext, session: &mut Session, state: &State) -> ActionResult<()> {
-    session.execute(context, &statements(state, false)).await
+    session.execute(context, &lift_statements(state)).await
 }
 
 /// Commits a statement that changes no data, and passes through the binary log like any write.

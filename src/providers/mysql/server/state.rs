@@ -174,13 +174,6 @@ impl State {
         }
     }
 
-    /// Returns the statement that sets a switch, so that a restart keeps it where the server can store it. Returns `None`
-    /// if the server has no such variable.
-    pub(crate) fn set_statement(&self, variable: &str, is_on: bool) -> Option<String> {
-        let scope = if self.variables.is_on("persisted_globals_load") { "PERSIST" } else { "GLOBAL" };
-        Some(format!("SET {scope} {} = {}", self.variables.name(variable)?, u8::from(is_on)))
-    }
-
     /// Returns the number of replicas that a semi-synchronous commit waits for.
     pub(crate) fn required_acknowledgements(&self) -> u64 {
         self.variables.number("rpl_semi_sync_source_wait_for_replica_count").max(1)
