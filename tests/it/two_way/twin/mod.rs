@@ -8,6 +8,9 @@
 //! `DRAWS=50 SEED=7` plays more draws, and others. Each history has a seed of its own, which a failure names.
 //! `TWIN_BINARY=PATH` tries another build of `failoverd`, such as an earlier release.
 
+mod mysql;
+mod redis;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::path::{Path, PathBuf};
