@@ -196,13 +196,6 @@ impl Mysql {
         server.wait_ready(TIMEOUT, "the server to respond", async || sql(&url, "SELECT 1").await.map(drop)).await
     }
 
-    /// Fails if MySQL would not start with its option file.
-    pub async fn validate_options(&self) -> Result<()> {
-        let mut validate = command(self.product.program()?);
-        validate.arg(format!("--defaults-file={}", self.dir().join("my.cnf").display())).arg("--validate-config");
-        run(validate, TIMEOUT).await.map(drop)
-    }
-
     /// Kills the server, like a power loss.
     pub fn kill9(&mut self) {
         self.server = None;

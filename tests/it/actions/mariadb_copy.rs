@@ -14,7 +14,7 @@ const EVERY_TYPE: &str = include_str!("every_type.sql");
 const USER_SCHEMAS: &str = "NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema', 'failoverd')";
 /// Defaults that our sessions must not depend on.
 const OWNERS_DEFAULTS: &str = "SET GLOBAL autocommit = 0, GLOBAL completion_type = 'CHAIN', GLOBAL sql_safe_updates = 1, \
-    GLOBAL tx_isolation = 'SERIALIZABLE', GLOBAL explicit_defaults_for_timestamp = 0, GLOBAL innodb_strict_mode = 1";
+    GLOBAL tx_isolation = 'SERIALIZABLE', GLOBAL explicit_defaults_for_timestamp = 0, GLOBAL wait_timeout = 1";
 
 async fn rows(server: &Mysql, query: &str) -> Result<Vec<Vec<String>>> {
     let text = |value| mysql_async::from_value::<Option<String>>(value).unwrap_or_default();

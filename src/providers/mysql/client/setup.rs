@@ -48,6 +48,9 @@ pub(crate) fn reader() -> String {
     )
 }
 
+/// For the program that loads a copy, until the first statement of the dump arrives.
+pub(crate) const FOR_IDLE_LOADER: &str = "SET SESSION sql_log_bin = 0, wait_timeout = 604800";
+
 /// For the MariaDB session that loads a copy. It is written into the dump, so that a saved one loads the same way.
 ///
 /// The source may hold tables and rows that today's rules would refuse, such as a zero in an `AUTO_INCREMENT` column or the

@@ -303,7 +303,7 @@ async fn clear(context: &ActionContext, server: &mut Session) -> ActionResult<()
 
 fn loader(server: &Session, input: Stdio) -> Result<Command, Failure> {
     let mut loader = command(CLIENT, server)?;
-    loader.args(["--binary-mode", "--max-allowed-packet=1G", "--init-command=SET SESSION sql_log_bin = 0"]);
+    loader.args(["--binary-mode", "--max-allowed-packet=1G", &format!("--init-command={}", setup::FOR_IDLE_LOADER)]);
     loader.stdin(input).stdout(Stdio::null());
     Ok(loader)
 }

@@ -100,6 +100,20 @@ async fn check_dataset_by(
     Ok(())
 }
 
+/// Returns a finding if the replica would answer every read with `MASTERDOWN` once its master is lost. Its probe would
+/// then be down and its epoch unreadable, so the failover would stop.
+pub(crate) async fn check_serves_alone(subject: &str, url: &SecretText, deadline: Instant) -> Option<Finding> {
+    let read = async {
+        let mut replica = connect(url, deadline).await?;
+        query::<Vec<String>>(&mut replica, cmd("CONFIG").arg("GET").arg("replica-serve-stale-data"), deadline).await
+    };
+    // Other findings name a server that does not answer, and a user who may not use CONFIG.
+    let is_silent = read.await.is_ok_and(|reply| reply.get(1).is_some_and(|value| value == "no"));
+    let problem =
+        "it would not answer once its master is lost, so a failover would stop; set `replica-serve-stale-data yes`";
+    is_silent.then(|| Finding::not_ready(subject, Aspect::Matches, problem))
+}
+
 fn promote_command() -> Cmd {
     cmd("REPLICAOF").arg("NO").arg("ONE").to_owned()
 }
@@ -138,6 +152,7 @@ impl TryAction for Promote {
             let remark = "it has no configuration file, so a restart after a move makes it a replica again";
             findings.push(Finding::ready("its role", Aspect::Exists).with("not stored", remark));
         }
+        findings.extend(check_serves_alone(name, &self.params.url, deadline).await);
         let mut check = Check::new(&self.params.url, deadline);
         check.commands = vec![promote_command(), test_write(&context.context)];
         check.suspends_min_replicas = self.params.rewrite_config;

@@ -11,7 +11,7 @@ use super::handover::is_newly_linked;
 use super::region::{Region, Server};
 use super::settings::SentinelPromote;
 use super::view::{View, sentinel_command};
-use crate::redis::actions::promote::{check_dataset, test_write, verify_master};
+use crate::redis::actions::promote::{check_dataset, check_serves_alone, test_write, verify_master};
 use crate::redis::client::{connect, execute, query};
 use crate::redis::directives::{Directive, rewrite_config};
 use crate::redis::epoch::{self, WriteOrder};
@@ -330,6 +330,7 @@ impl TryAction for Promote {
             Finding::from_problem(name, Aspect::Matches, unselectable),
             Finding::from_problem(name, Aspect::Fresh, stale).with_measurement("offset", target.offset),
         ];
+        findings.extend(check_serves_alone(name, &target.url, deadline).await);
         let mut check = Check::new(&target.url, deadline);
         check.commands = vec![Directive::ReplicaPriority.command(BEST_PRIORITY), test_write(&context.context)];
         check.suspends_min_replicas = true;

@@ -265,3 +265,13 @@ async fn fence_leaves_the_owners_settings_whether_we_lift_it_or_the_manual_does(
     assert_eq!(settings().await?, owners);
     Ok(())
 }
+
+#[tokio::test]
+async fn replica_that_would_not_answer_without_its_master_is_not_ready() -> Result<()> {
+    let master = Redis::primary(RedisOptions::default()).await?;
+    let replica = master.replica().await?;
+    replica.call::<()>(&["CONFIG", "SET", "replica-serve-stale-data", "no"]).await?;
+    let reasons = action("redis.promote", json!({ "url": replica.url() })).not_ready_reasons().await;
+    assert!(reasons.contains("replica-serve-stale-data yes"), "{reasons}");
+    Ok(())
+}

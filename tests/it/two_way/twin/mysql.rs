@@ -59,7 +59,7 @@ const SCHEMA: &str = "CREATE TABLE visits (id INT PRIMARY KEY, total INT); INSER
     CREATE TABLE prices (id INT PRIMARY KEY, price FLOAT); CREATE TABLE prices_next LIKE prices; \
     INSERT INTO prices VALUES (1, 10.5); INSERT INTO prices_next VALUES (1, 12345.67); \
     CREATE TABLE payments (id INT PRIMARY KEY, paid_at TIMESTAMP NULL, amount DECIMAL(9, 2), note VARCHAR(20), \
-    hour_paid INT AS (HOUR(paid_at)) STORED, share DECIMAL(20, 12) AS (amount / 7) STORED)";
+    hour_paid INT AS (HOUR(paid_at)) STORED, tax DECIMAL(12, 4) AS (amount * 0.19) STORED)";
 const SEMI_SYNC: &str = "rpl_semi_sync_source_enabled";
 
 #[derive(Debug)]
@@ -95,6 +95,8 @@ struct Trio<const IS_MARIADB: bool> {
     /// The users and their passwords.
     logins: Vec<(String, String)>,
     subjects: Vec<String>,
+    /// The variables that a mere restart has changed on the twin. They tell only when a server has last started.
+    derived_at_start: Vec<String>,
     /// The region that is to get a copy, or is killed.
     lost: Option<usize>,
     /// The number of operations so far, which makes names unique.
@@ -133,6 +135,11 @@ async fn restart(server: &mut Mysql) -> Result<()> {
 
 async fn write_as_application(server: &Mysql) -> Result<()> {
     mysql::sql(&server.app_url(true), "UPDATE visits SET total = 1 - total WHERE id = 1; COMMIT").await.map(drop)
+}
+
+async fn variables(server: &Mysql) -> Result<Answers> {
+    let rows = texts(&server.app_url(true), "SHOW GLOBAL VARIABLES").await?;
+    Ok(rows.into_iter().map(|row| (row[0].clone(), row[1].clone())).collect())
 }
 
 fn literal(value: &str) -> String {
@@ -212,29 +219,32 @@ impl<const IS_MARIADB: bool> Trio<IS_MARIADB> {
         let (file, statement) = (self.twin.dir().join("my.cnf"), format!("SET GLOBAL {variable} = {}", literal(value)));
         let (former_options, is_dynamic) = (std::fs::read(&file)?, self.twin.sql(&statement).await.is_ok());
         add_options(&self.twin, &option)?;
+        let before = variables(&self.twin).await.unwrap_or_default();
+        // Not every variable is an option.
         let is_usable = async |twin: &mut Mysql| {
-            // Not every variable is an option. MySQL takes long to restart, but can check its file.
-            if is_dynamic && !IS_MARIADB {
-                twin.validate_options().await?;
-            } else {
-                restart(twin).await?;
-            }
+            restart(twin).await?;
             write_as_application(twin).await?;
-            write_as_application(twin).await
+            write_as_application(twin).await?;
+            variables(twin).await
         };
-        if is_usable(&mut self.twin).await.is_err() {
+        let Ok(after) = is_usable(&mut self.twin).await else {
             println!("    left out");
             std::fs::write(file, former_options)?;
             return restart(&mut self.twin).await;
-        }
+        };
         self.subjects.push(variable);
+        let mut needs_restart = !is_dynamic;
         for server in &self.pair {
             add_options(server, &option)?;
-            if is_dynamic {
-                server.sql(&statement).await?;
-            }
+            // Some cannot be changed while a server replicates.
+            needs_restart = needs_restart || server.sql(&statement).await.is_err();
         }
-        if is_dynamic { Ok(()) } else { self.restart_pair(active).await }
+        if needs_restart {
+            return self.restart_pair(active).await;
+        }
+        let changed = before.into_iter().filter(|(name, value)| after.get(name) != Some(value));
+        self.derived_at_start.extend(changed.map(|(name, _)| name));
+        Ok(())
     }
 
     /// Waits until the copy has begun, and changes the schema a moment later.
@@ -282,6 +292,7 @@ impl<const IS_MARIADB: bool> Servers for Trio<IS_MARIADB> {
             dir: dir.to_owned(),
             logins: Vec::new(),
             subjects: Vec::new(),
+            derived_at_start: Vec::new(),
             lost: Some(1),
             serial: 0,
         };
@@ -405,15 +416,14 @@ impl<const IS_MARIADB: bool> Servers for Trio<IS_MARIADB> {
 
     async fn answers(&self, region: Option<usize>) -> Result<Answers> {
         let server = region.map_or(&self.twin, |region| &self.pair[region]);
-        let (url, by_nature, mut answers) = (server.app_url(true), Regex::new(BY_NATURE)?, Answers::new());
-        for row in texts(&url, "SHOW GLOBAL VARIABLES").await? {
-            // The manual says that a promoted server does not wait for a replica until it has one.
-            let is_suspended = self.lost.is_some() && row[0] == Self::PRODUCT.dialect(SEMI_SYNC);
-            // It also names the plugin that a copy of MySQL installs.
-            if !by_nature.is_match(&row[0]) && !is_suspended && !row[0].starts_with("clone_") {
-                answers.insert(row[0].clone(), row[1].clone());
-            }
-        }
+        let (url, by_nature, mut answers) = (server.app_url(true), Regex::new(BY_NATURE)?, variables(server).await?);
+        answers.retain(|name, _| {
+            // The manual says that a promoted server does not wait for a replica until it has one, and that a copy of
+            // MySQL installs a plugin.
+            let is_in_manual =
+                (self.lost.is_some() && *name == Self::PRODUCT.dialect(SEMI_SYNC)) || name.starts_with("clone_");
+            !by_nature.is_match(name) && !is_in_manual && !self.derived_at_start.contains(name)
+        });
         for table in texts(&url, "SHOW TABLES").await?.concat() {
             let columns = answer(&url, &format!("SHOW FULL COLUMNS FROM {table}")).await;
             answers.insert(table.clone(), columns + &answer(&url, &format!("SELECT * FROM {table} ORDER BY id")).await);

@@ -111,10 +111,11 @@ struct Trio {
 }
 
 /// Returns another value that a switch or a number can have.
-fn other_value(value: &str) -> Option<String> {
+fn other_value(name: &str, value: &str) -> Option<String> {
     match value {
         "yes" => Some("no".to_owned()),
         "no" => Some("yes".to_owned()),
+        "0" if name.contains("memory") => Some("100000000".to_owned()),
         number => Some(number.parse::<u32>().ok()?.checked_mul(2)?.max(60).to_string()),
     }
 }
@@ -160,7 +161,8 @@ impl Servers for Trio {
         let settings: BTreeMap<String, String> = call(&twin.url(&password), &["CONFIG", "GET", "*"]).await?;
         let left_out = Regex::new(&format!("{BY_NATURE}|{NOT_DRAWN}"))?;
         let drawn = settings.into_iter().filter(|(name, _)| !left_out.is_match(name));
-        let catalogue = drawn.filter_map(|(name, value)| Some((name, other_value(&value)?))).collect();
+        let catalogue =
+            drawn.filter_map(|(name, value)| other_value(&name, &value).map(|other| (name, other))).collect();
         for server in [&pair[0], &twin] {
             call::<()>(&server.url(&password), &["SADD", "orders", "first"]).await?;
         }
