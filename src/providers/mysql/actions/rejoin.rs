@@ -260,14 +260,15 @@ fn enable_semi_sync(state: &State, variable: Variable) -> Result<String, Failure
     })
 }
 
-/// Names what we have stored on either server and should no longer be there. The accounts replicate, so `link` has the
-/// right password in both directions.
+/// Names what we have stored on either server and should no longer be there. Until the roles change, `link` is for the
+/// other direction. Its password usually serves both, since accounts replicate; otherwise that of the server's URL does.
 async fn check_stored(pair: &mut Pair, link: Option<&Link>) -> Result<Vec<Finding>, Failure> {
-    let mut findings = Vec::new();
+    let (mut findings, servers_own) = (Vec::new(), pair.server.address.password.clone());
     for (session, state) in [(&mut pair.server, &pair.own), (&mut pair.source, &pair.primary)] {
         let subject = format!("settings of {}:{}", session.address.host, session.address.port);
         if let Some(link) = link
-            && password::outdated(session, state, link).await?.is_some()
+            && let Some(stored) = password::outdated(session, state, link).await?
+            && servers_own != Some(stored)
         {
             let problem = "it has stored another replication password than the configuration has, and would fail at its \
                            next login; run `failoverd reprotect SERVICE --region REGION` for its region";

@@ -73,8 +73,11 @@ impl Catalog {
 
     /// Like [`Self::read`], and returns only when every later change of a table gives it another version.
     pub(super) async fn read_settled(server: &mut Conn) -> io::Result<Self> {
-        let catalog = Self::read(server).await?;
-        tokio::time::sleep(TICK).await;
+        let settled: Option<String> = answer(server.query_first("SELECT CONCAT(NOW() - INTERVAL 1 SECOND)")).await?;
+        let (settled, catalog) = (settled.unwrap_or_default(), Self::read(server).await?);
+        if catalog.0.iter().any(|(object, version)| object.kind == "table" && *version >= settled) {
+            tokio::time::sleep(TICK).await;
+        }
         Ok(catalog)
     }
 
