@@ -123,6 +123,10 @@ for region in east west; do
 done
 within 30 archived west
 
+step "a shutdown of the machine would stop the agent after the server"
+slice=$(systemctl show -P Slice postgresql@15-east)
+[[ $(systemctl show -P After "$slice") == *failoverd-agent.service* ]]
+
 step "a failover while the archive is far behind"
 echo 600 >/srv/delay
 write west "before the failover"
