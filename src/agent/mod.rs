@@ -116,6 +116,7 @@ pub async fn run(file: &Path) -> Result<(), AgentError> {
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
     }
+    node.finish();
     systemd.stopping("ended");
     if installation.iter().any(|path| path.symlink_metadata().is_err_and(|error| error.kind() == NotFound)) {
         node.leave().await;

@@ -2,9 +2,9 @@
 
 pub(crate) mod actions;
 pub mod agent;
-mod alter_system;
 pub mod backup;
 pub mod client;
+pub(crate) mod configuration;
 mod data_settings;
 mod epoch;
 mod follow;

@@ -6,6 +6,7 @@ pub(super) mod errors;
 mod marks;
 mod queries;
 mod replication;
+mod stuck_replay;
 
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
@@ -20,6 +21,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 
 use self::queries::{first_row, optional_value};
 use self::replication::ReplicationReader;
+use self::stuck_replay::StuckReplay;
 use super::PostgresProbe;
 use super::epoch::NEWEST_EPOCH_QUERY;
 use super::replication::held::{HELD_SETTING, HeldPrimary};
@@ -76,6 +78,7 @@ pub(crate) struct Postgres {
     timeout: Duration,
     pool: ConnectionCache<Session>,
     replication: ReplicationReader,
+    stuck_replay: StuckReplay,
     /// The time since which the primary has lacked the standby that its commits wait for.
     blocked_since: Mutex<Option<Instant>>,
     storage: StorageWatch,
@@ -152,6 +155,7 @@ impl Postgres {
             timeout: context.timeout,
             pool: ConnectionCache::new(context.nudge.clone()),
             replication: ReplicationReader::new(),
+            stuck_replay: StuckReplay::default(),
             blocked_since: Mutex::default(),
             storage: StorageWatch::new(),
         })
@@ -214,6 +218,7 @@ impl Postgres {
             epoch: Mutex::default(),
         };
         let mut pooled = self.pool.adopt(session, driver);
+        crate::postgres::client::settings::apply(&pooled.client.client).await;
         let query = format!("SELECT {SESSION_COLUMNS} || ' ' || {INSTANCE} FROM pg_control_system()");
         let value = optional_value(&pooled.client.client, &query).await?.unwrap_or_default();
         if let [cluster, may_read_epoch, instance] = value.split(' ').collect::<Vec<_>>()[..] {
@@ -253,6 +258,7 @@ impl Postgres {
                 facts.set(Symptom::HeldByAgent);
             }
         }
+        self.stuck_replay.check(&session.client, &mut facts, session.may_read_epoch).await?;
         let cached = lock(&session.epoch).filter(|cached| cached.is_current(&facts, EPOCH_MAX_AGE));
         let epoch = async {
             match cached {

@@ -35,7 +35,7 @@ pub(crate) async fn is_empty(session: &Session, deadline: Instant) -> Result<boo
 /// Names the largest databases, for a person who must choose between two servers.
 pub(crate) async fn describe(url: &SecretText, deadline: Instant) -> String {
     let sizes = async { connect(url, None, deadline).await?.query_column(SIZES, deadline).await };
-    sizes.await.map_or_else(|_| "data that cannot be read now".to_owned(), |sizes| sizes.join(", "))
+    sizes.await.map_or_else(|failure| format!("data that cannot be read now ({failure})"), |sizes| sizes.join(", "))
 }
 
 pub(crate) async fn survey(url: &str, deadline: Instant) -> Result<Survey, Failure> {

@@ -159,7 +159,7 @@ impl Postgres {
         let url = url(self.port, "postgres");
         server
             .wait_ready(START_TIMEOUT, "PostgreSQL to accept connections", async || {
-                query(&url, "SELECT 1").await.map(drop)
+                query(&url, "SHOW port").await.map(drop)
             })
             .await
     }

@@ -8,10 +8,11 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use crate::postgres::client::{Session, parse_count, resume};
+use crate::postgres::configuration::{alter_system, lines};
 use crate::postgres::manager::{RoleChange, check_unmanaged};
 use crate::postgres::replication::questions::{ServerCheck, check_slots, check_synchronized_slots};
 use crate::postgres::replication::synchronous::{FENCE_NAME, StandbyNames};
-use crate::postgres::{PostgresFence, alter_system, epoch};
+use crate::postgres::{PostgresFence, epoch};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::config::SecretText;
@@ -187,11 +188,8 @@ impl Fence {
         if !self.holds_commits() {
             return Ok(None);
         }
-        let (is_superuser, names) = tokio::try_join!(
-            session.query_value("SHOW is_superuser", deadline),
-            StandbyNames::fetch(session, deadline)
-        )?;
-        Ok((is_superuser == "on" && !names.is_fenced()).then_some(names))
+        let names = StandbyNames::fetch(session, deadline).await?;
+        Ok((session.is_superuser() && !names.is_fenced()).then_some(names))
     }
 
     /// Returns the findings about the server that hold with and without an agent.
@@ -224,15 +222,18 @@ impl Fence {
         let session = self.connect_unmanaged(context, deadline).await?;
         let state = FenceState::fetch(&session, deadline).await?;
         let guard = epoch::record(context, &session, deadline).await?;
-        let names = self.names_to_fence(&session, deadline).await?;
+        let (names, mut configuration) =
+            tokio::try_join!(self.names_to_fence(&session, deadline), alter_system::read(&session, deadline))?;
         let mut is_loaded = format!("({IS_READ_ONLY})");
         if !state.read_only || names.is_some() {
             let permit = context.acquire_permit()?;
-            let set = session.execute(permit, "ALTER SYSTEM SET default_transaction_read_only = on", deadline).await;
+            let statement = format!("ALTER SYSTEM SET {} = on", lines::READ_ONLY.name());
+            let set = session.execute(permit, &statement, deadline).await;
             *changed = !set.as_ref().is_err_and(|failure| failure.0.kind != FailureKind::Unknown);
             set?;
             if let Some(names) = names {
-                names.set(context, &session, FENCE_NAME, deadline).await?;
+                names.change(&mut configuration, FENCE_NAME);
+                alter_system::save(context, &session, &configuration, deadline).await?;
                 is_loaded += &format!(" AND current_setting('synchronous_standby_names') = '{FENCE_NAME}'");
             }
             guard.call_guarded(context, &session, "pg_reload_conf()", deadline).await?;
@@ -258,16 +259,13 @@ impl Fence {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
         let session = self.connect(context, deadline).await?;
         let guard = epoch::record(context, &session, deadline).await?;
+        let (names, mut configuration) =
+            tokio::try_join!(StandbyNames::fetch(&session, deadline), alter_system::read(&session, deadline))?;
         if self.holds_commits() {
-            // An interrupted fence may have written the setting without loading it.
-            let names = StandbyNames::fetch(&session, deadline).await?;
-            let sql = format!("SELECT FROM pg_file_settings WHERE setting = '{FENCE_NAME}'");
-            if names.is_fenced() || session.query(&sql, deadline).await.is_ok_and(|result| result.returned > 0) {
-                names.set(context, &session, names.unfenced(), deadline).await?;
-            }
+            names.lift(&mut configuration);
         }
-        let permit = context.acquire_permit()?;
-        session.execute(permit, "ALTER SYSTEM RESET default_transaction_read_only", deadline).await?;
+        configuration.lift_read_only();
+        alter_system::save(context, &session, &configuration, deadline).await?;
         guard.call_guarded(context, &session, "pg_reload_conf()", deadline).await?;
         Ok(())
     }
@@ -279,9 +277,7 @@ impl TryAction for Fence {
         let to_finding = |failure| finding_from_failure(&context.subject, failure);
         let session = self.connect_unmanaged(&context.context, deadline).await.map_err(to_finding)?;
         let alternative = "fence the server in another way; on Amazon RDS use rds.fence";
-        alter_system::check(&session, "default_transaction_read_only", alternative, deadline)
-            .await
-            .map_err(to_finding)?;
+        alter_system::check(&session, lines::READ_ONLY, alternative, deadline).await.map_err(to_finding)?;
         drop(session);
         let observed = async { Finding::from_observed(&context.subject, self.observe(&context.context).await) };
         if !self.holds_commits() {

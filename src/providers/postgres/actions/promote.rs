@@ -6,12 +6,14 @@ use serde_json::Value;
 
 use crate::postgres::actions::verify_write;
 use crate::postgres::client::{Session, resume};
+use crate::postgres::configuration::{alter_system, lines};
 use crate::postgres::epoch::StoredEpochs;
 use crate::postgres::manager::{RoleChange, check_unmanaged};
 use crate::postgres::replication::held::{HELD_SETTING, HeldPrimary, OWN_TIMELINES, is_on_own_timeline};
 use crate::postgres::replication::questions::ServerCheck;
+use crate::postgres::replication::refused_wal;
 use crate::postgres::replication::synchronous::StandbyNames;
-use crate::postgres::{PostgresPromote, alter_system, standby};
+use crate::postgres::{PostgresPromote, standby};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::Failure;
 use crate::sdk::failure::WriteFailure;
@@ -37,8 +39,16 @@ struct ServerState {
     names: StandbyNames,
     /// `None` also for a step that lifts no fence.
     held: Option<HeldPrimary>,
-    /// The value of [`HELD_SETTING`]. It is empty unless an agent has once held the server without a recovery.
-    held_setting: String,
+    /// The value of [`HELD_SETTING`], if an agent has held the server without a recovery since its start. A server keeps
+    /// the name of a custom setting whose line is gone.
+    held_setting: Option<String>,
+}
+
+/// A new value of `synchronous_standby_names`.
+enum NewNames<'a> {
+    /// The one that the server would have without its fence.
+    Unfenced,
+    Given(&'a str),
 }
 
 const POSITIONS: &str = "SELECT format('received up to %s, replayed up to %s', \
@@ -58,15 +68,15 @@ impl Promote {
         self.params.lift_fence && (state.is_read_only || state.names.is_fenced())
     }
 
-    /// Returns the new value of `synchronous_standby_names`, unless the server has it already.
-    fn names_to_set<'a>(&'a self, state: &'a ServerState) -> Option<&'a str> {
-        let names = match self.params.synchronous_standby_names.as_deref() {
-            Some("") if self.params.lift_fence && stays_synchronous(state) => state.names.unfenced(),
-            Some(names) => names,
-            None if self.params.lift_fence => state.names.unfenced(),
-            None => return None,
-        };
-        (state.names.current != names).then_some(names)
+    /// Returns what becomes of `synchronous_standby_names`, unless it stays as it is.
+    fn names_to_set(&self, state: &ServerState) -> Option<NewNames<'_>> {
+        match self.params.synchronous_standby_names.as_deref() {
+            Some("") if self.params.lift_fence && stays_synchronous(state) => {
+                state.names.is_fenced().then_some(NewNames::Unfenced)
+            }
+            Some(names) => (state.names.current != names).then_some(NewNames::Given(names)),
+            None => (self.params.lift_fence && state.names.is_fenced()).then_some(NewNames::Unfenced),
+        }
     }
 
     /// Returns the answers for the standby of a declared service.
@@ -97,20 +107,20 @@ impl Promote {
             self.fetch_state(session, deadline)
         )?;
         if self.names_to_set(&state).is_some() {
-            alter_system::check(session, "synchronous_standby_names", ALTERNATIVE, deadline).await?;
+            alter_system::check(session, lines::STANDBY_NAMES, ALTERNATIVE, deadline).await?;
         }
         if self.has_fence_to_lift(&state) {
-            alter_system::check(session, "default_transaction_read_only", ALTERNATIVE, deadline).await?;
+            alter_system::check(session, lines::READ_ONLY, ALTERNATIVE, deadline).await?;
         }
         Ok(())
     }
 
-    /// Reads the state in one round trip, and rejects a standby that has a manager.
+    /// Reads the state in one round trip, and rejects a standby that has a manager or would not survive a promotion.
     async fn fetch_state(&self, session: &Session, deadline: Instant) -> Result<ServerState, Failure> {
         let held =
             async { if self.params.lift_fence { HeldPrimary::fetch(session, deadline).await } else { Ok(None) } };
-        let held_setting = format!("SELECT concat(current_setting('{HELD_SETTING}', true))");
-        let (in_recovery, unmanaged, positions, blocker, read_only, names, held, held_setting) = tokio::join!(
+        let held_setting = format!("SELECT current_setting('{HELD_SETTING}', true)");
+        let (in_recovery, unmanaged, positions, blocker, read_only, names, held, held_setting, promotable) = tokio::join!(
             session.is_in_recovery(deadline),
             check_unmanaged(session, RoleChange::Promote, deadline),
             session.query_value(POSITIONS, deadline),
@@ -118,11 +128,12 @@ impl Promote {
             session.query_value("SHOW default_transaction_read_only", deadline),
             StandbyNames::fetch(session, deadline),
             held,
-            session.query_value(&held_setting, deadline),
+            session.query_row(&held_setting, deadline),
+            refused_wal::check_promotable(session, deadline),
         );
         let in_recovery = in_recovery?;
         let evidence = if in_recovery {
-            unmanaged?;
+            unmanaged.and(promotable)?;
             format!("in recovery; {}{}", positions?, blocker.unwrap_or_default())
         } else {
             "not in recovery".into()
@@ -133,7 +144,7 @@ impl Promote {
             is_read_only: read_only? == "on",
             names: names?,
             held: held?,
-            held_setting: held_setting?,
+            held_setting: held_setting?.pop().flatten(),
         })
     }
 
@@ -152,14 +163,14 @@ impl Promote {
 /// True for a primary whose standbys still stream, or that has only restarted: a restart must not override the owner's
 /// choice that commits wait for a lost standby.
 fn stays_synchronous(state: &ServerState) -> bool {
-    let has_only_restarted =
-        state.held.is_some_and(|held| !held.is_fenced) || (!state.in_recovery && state.held_setting == "on");
+    let has_only_restarted = state.held.is_some_and(|held| !held.is_fenced)
+        || (!state.in_recovery && state.held_setting.as_deref() == Some("on"));
     state.names.would_commit(state.names.unfenced()) || has_only_restarted
 }
 
 /// True if a hold without a recovery has ended with the owner's value in effect. A promotion would have suspended that.
 fn has_stayed_synchronous(state: &ServerState) -> bool {
-    !state.held_setting.is_empty() && state.names.suspended.is_empty() && !state.names.is_fenced()
+    state.held_setting.is_some() && state.names.suspended.is_empty() && !state.names.is_fenced()
 }
 
 impl TryAction for Promote {
@@ -201,7 +212,8 @@ impl TryAction for Promote {
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
         let session = self.connect(context, deadline).await?;
-        let (state, epochs) = self.inspect(&session, deadline).await?;
+        let ((state, epochs), mut configuration) =
+            tokio::try_join!(self.inspect(&session, deadline), alter_system::read(&session, deadline))?;
         let (in_recovery, is_fenced) = (state.in_recovery, self.has_fence_to_lift(&state));
         if !in_recovery && !is_fenced {
             return Err(Failure::retryable("not in recovery any more").into());
@@ -210,17 +222,18 @@ impl TryAction for Promote {
             check_unmanaged(&session, RoleChange::Promote, deadline).await?;
         }
         let guard = epochs.replace(context, &session, deadline).await?;
-        let mut needs_reload = false;
+        let names = self.names_to_set(&state);
+        let needs_reload = state.held.is_some() || names.is_some();
         if let Some(held) = state.held {
             let sql = format!("SELECT concat_ws(' ', current_setting('{OWN_TIMELINES}', true), {} + 1)", held.timeline);
-            let timelines = session.query_value(&sql, deadline).await?;
-            alter_system::set(context, &session, OWN_TIMELINES, &timelines, deadline).await?;
-            needs_reload = true;
+            configuration.set(lines::OWN_TIMELINES, &session.query_value(&sql, deadline).await?);
         }
-        if let Some(names) = self.names_to_set(&state) {
-            state.names.set(context, &session, names, deadline).await?;
-            needs_reload = true;
+        match names {
+            Some(NewNames::Unfenced) => state.names.lift(&mut configuration),
+            Some(NewNames::Given(names)) => state.names.change(&mut configuration, names),
+            None => {}
         }
+        alter_system::save(context, &session, &configuration, deadline).await?;
         if needs_reload && !is_fenced {
             let permit = context.acquire_permit()?;
             // The server accepts no writes yet, so the settings have had no effect.
@@ -228,8 +241,9 @@ impl TryAction for Promote {
         }
         if is_fenced {
             let permit = context.acquire_permit()?;
-            let reset = "ALTER SYSTEM RESET default_transaction_read_only";
-            session.execute(permit, reset, deadline).await.map_err(WriteFailure::preparatory)?;
+            // Only now: if the names could not be written, the server must stay fenced.
+            let reset = format!("ALTER SYSTEM RESET {}", lines::READ_ONLY.name());
+            session.execute(permit, &reset, deadline).await.map_err(WriteFailure::preparatory)?;
             guard.call_guarded(context, &session, "pg_reload_conf()", deadline).await?;
         }
         if !in_recovery {

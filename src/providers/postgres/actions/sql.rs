@@ -6,7 +6,7 @@ use futures::TryFutureExt as _;
 use serde_json::Value;
 
 use crate::postgres::PostgresSql;
-use crate::postgres::client::{QueryResult, Session, connect};
+use crate::postgres::client::{QueryResult, Session, connect_as_client};
 use crate::postgres::manager::{RoleChange, check_if_reachable};
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only, sanitize_output, single_output};
 use crate::sdk::clients::{Failure, FailureKind};
@@ -38,7 +38,7 @@ impl Sql {
 
     async fn begin(&self, context: &ActionContext, mode: &str) -> Result<Session, Failure> {
         let deadline = call_deadline(context, READ_TIMEOUT);
-        let session = connect(&self.params.url, self.params.ca_file.as_deref(), deadline).await?;
+        let session = connect_as_client(&self.params.url, self.params.ca_file.as_deref(), deadline).await?;
         // Cap the timeout at the phase's remaining time, or an abandoned statement would keep running on the server.
         let statement_ms = self.params.statement_timeout.get().min(context.remaining()).as_millis().max(1);
         let lock_ms = self.params.lock_timeout.get().as_millis().max(1);

@@ -59,6 +59,8 @@ pub struct Checks {
     pub(crate) bypassed_unit: Option<String>,
     /// The segments of a former primary that the archive has refused.
     pub(crate) skipped_segments: Vec<String>,
+    /// Describes the owner's settings that a line of an earlier release may hide.
+    pub(crate) hidden_settings: Vec<String>,
 }
 
 /// Starts the query with which a daemon probes a primary that waits for a standby. An agent lets commits go on alone only

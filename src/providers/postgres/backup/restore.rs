@@ -20,6 +20,7 @@ use super::tools::Tools;
 use super::versions::compare_versions;
 use crate::postgres::client::dump::{Dump, DumpFormat};
 use crate::postgres::client::{Session, connect};
+use crate::postgres::configuration::lines;
 use crate::postgres::{PostgresRestore, epoch};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, run_blocking, single_output};
 use crate::sdk::clients::{Clients, Failure};
@@ -243,7 +244,7 @@ async fn lift_fence(context: &ActionContext, session: &Session) -> ActionResult<
     let deadline = call_deadline(context, WRITE_TIMEOUT);
     let guard = epoch::record(context, session, deadline).await?;
     let permit = context.acquire_permit()?;
-    session.execute(permit, "ALTER SYSTEM RESET default_transaction_read_only", deadline).await?;
+    session.execute(permit, &format!("ALTER SYSTEM RESET {}", lines::READ_ONLY.name()), deadline).await?;
     guard.call_guarded(context, session, "pg_reload_conf()", deadline).await?;
     while session.query_value("SHOW default_transaction_read_only", deadline).await? == "on" {
         if std::time::Instant::now() >= deadline {

@@ -250,6 +250,21 @@ fn key_values(text: &str) -> Option<Vec<(&str, String)>> {
     Some(pairs)
 }
 
+/// Returns the user and the password that a connection string itself holds, whatever other parameters it has.
+pub(crate) fn stored_login(text: &str) -> Option<(String, String)> {
+    let as_url = key_values_as_url(text);
+    let url = url::Url::parse(&database_url::normalize(as_url.as_deref().unwrap_or(text)).ok()?).ok()?;
+    let decode = |text: &str| percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned();
+    let parameter = |name: &str| {
+        let mut pairs = url.query()?.split('&').filter_map(|pair| pair.split_once('='));
+        pairs.rfind(|(key, _)| *key == name).map(|(_, value)| decode(value))
+    };
+    Some((
+        parameter("user").unwrap_or_else(|| decode(url.username())),
+        parameter("password").or(url.password().map(decode))?,
+    ))
+}
+
 /// Returns the URL for a connection string of the form `key=value`, or `None` for any other text.
 pub(super) fn key_values_as_url(text: &str) -> Option<String> {
     let encode =

@@ -6,6 +6,7 @@ pub mod dump;
 pub(crate) mod owner;
 pub(crate) mod passfile;
 pub mod programs;
+pub(crate) mod settings;
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -37,6 +38,14 @@ pub struct Session {
     cancel: CancelToken,
     address: Address,
     driver: JoinHandle<()>,
+    is_superuser: bool,
+}
+
+/// A login that has succeeded.
+struct Login {
+    client: tokio_postgres::Client,
+    driver: JoinHandle<()>,
+    is_superuser: bool,
 }
 
 /// The first row and the row counts of a statement's result.
@@ -61,10 +70,21 @@ impl Drop for Session {
 /// # Errors
 /// Returns a [`Failure`] that is never `Unknown`, since no statement was sent. It does not contain the URL.
 pub async fn connect(url: &SecretText, ca_file: Option<&Path>, deadline: Instant) -> Result<Session, Failure> {
+    connect_to(read_address(url, ca_file)?, deadline).await
+}
+
+/// Like [`connect`], for the owner's own statements: the session has the settings of any other client of that login.
+pub(crate) async fn connect_as_client(
+    url: &SecretText,
+    ca_file: Option<&Path>,
+    deadline: Instant,
+) -> Result<Session, Failure> {
+    open_session(read_address(url, ca_file)?, deadline).await
+}
+
+fn read_address(url: &SecretText, ca_file: Option<&Path>) -> Result<Address, Failure> {
     let text = url.read().map_err(|error| Failure::new(FailureKind::Denied, error.to_string()))?;
-    let address =
-        Address::parse(&text, ca_file).map_err(|reason| Failure::refused(format!("postgres: the address {reason}")))?;
-    connect_to(address, deadline).await
+    Address::parse(&text, ca_file).map_err(|reason| Failure::refused(format!("postgres: the address {reason}")))
 }
 
 /// Returns the session that the run has kept with this server, or else a new one.
@@ -88,9 +108,16 @@ pub(crate) async fn connect_unless_silent(url: &SecretText, patience: Duration) 
 }
 
 async fn connect_to(address: Address, deadline: Instant) -> Result<Session, Failure> {
+    let session = open_session(address, deadline).await?;
+    settings::apply(&session.client).await;
+    Ok(session)
+}
+
+async fn open_session(address: Address, deadline: Instant) -> Result<Session, Failure> {
     let timed_out = |_| Failure::retryable("postgres: cannot connect in time");
-    let (client, driver) = tokio::time::timeout_at(deadline.into(), open(&address)).await.map_err(timed_out)??;
-    Ok(Session { cancel: client.cancel_token(), client, address, driver })
+    let Login { client, driver, is_superuser } =
+        tokio::time::timeout_at(deadline.into(), open(&address)).await.map_err(timed_out)??;
+    Ok(Session { cancel: client.cancel_token(), client, address, driver, is_superuser })
 }
 
 /// Builds the TLS connector. If TLS is disabled, no CA certificates are loaded.
@@ -99,7 +126,7 @@ fn tls_connector(address: &Address) -> Result<MakeRustlsConnect, Failure> {
     Ok(MakeRustlsConnect::new((*TrustStore::default().config(check, address.ca_file.as_deref())?).clone()))
 }
 
-async fn open(address: &Address) -> Result<(tokio_postgres::Client, JoinHandle<()>), Failure> {
+async fn open(address: &Address) -> Result<Login, Failure> {
     let connect_failed = |error: std::io::Error| Failure::retryable(format!("postgres: cannot connect: {error}"));
     match &address.place {
         ServerEndpoint::Tcp { host, address: dial_address, port } => {
@@ -112,12 +139,7 @@ async fn open(address: &Address) -> Result<(tokio_postgres::Client, JoinHandle<(
     }
 }
 
-async fn log_in<S, T>(
-    address: &Address,
-    stream: S,
-    mut tls: T,
-    host: &str,
-) -> Result<(tokio_postgres::Client, JoinHandle<()>), Failure>
+async fn log_in<S, T>(address: &Address, stream: S, mut tls: T, host: &str) -> Result<Login, Failure>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     T: MakeTlsConnect<S>,
@@ -129,16 +151,33 @@ where
     let (client, connection) = distance::exchanges(address.config.connect_raw(stream, tls))
         .await
         .map_err(|error| classify_connect_error(&error))?;
+    let is_superuser = connection.parameter("is_superuser") == Some("on");
     let driver = tokio::spawn(async move {
         // The next query reports a closed connection.
         let _ = connection.await;
     });
-    Ok((client, driver))
+    Ok(Login { client, driver, is_superuser })
 }
 
 impl Session {
     pub(crate) fn is_open(&self) -> bool {
         !self.client.is_closed()
+    }
+
+    pub(crate) fn is_superuser(&self) -> bool {
+        self.is_superuser
+    }
+
+    /// Opens a session with the same server and user, and another password.
+    pub(crate) async fn open_with_password(&self, password: &[u8], deadline: Instant) -> Result<Self, Failure> {
+        let mut address = self.address.clone();
+        address.config.password(password);
+        connect_to(address, deadline).await
+    }
+
+    /// The user and the password of this session's login.
+    pub(crate) fn login(&self) -> (Option<&str>, Option<&[u8]>) {
+        (self.address.config.get_user(), self.address.config.get_password())
     }
 
     /// True if a new connection to this session's port is refused, or gets no answer for `patience`.
@@ -174,6 +213,19 @@ impl Session {
     pub(crate) async fn query_all<T: DeserializeOwned>(&self, sql: &str, deadline: Instant) -> Result<Vec<T>, Failure> {
         let sql = format!("SELECT coalesce(json_agg(found), '[]')::text FROM ({sql}) AS found");
         serde_json::from_str(&self.query_value(&sql, deadline).await?)
+            .map_err(|error| Failure::refused(format!("postgres: an answer of an unexpected form: {error}")))
+    }
+
+    /// Like [`Self::query_all`], for a query that describes settings. It sees those of the owner's clients, and not ours.
+    pub(crate) async fn query_all_as_client<T: DeserializeOwned>(
+        &self,
+        sql: &str,
+        deadline: Instant,
+    ) -> Result<Vec<T>, Failure> {
+        let sql =
+            format!("{}; SELECT coalesce(json_agg(found), '[]')::text FROM ({sql}) AS found", settings::as_client());
+        let rows = self.query(&sql, deadline).await?.first.into_iter().flatten().flatten().next().unwrap_or_default();
+        serde_json::from_str(&rows)
             .map_err(|error| Failure::refused(format!("postgres: an answer of an unexpected form: {error}")))
     }
 
@@ -365,6 +417,7 @@ fn classify_connect_error(error: &tokio_postgres::Error) -> Failure {
         Some(_) => FailureKind::Refused,
     };
     Failure::new(kind, format!("postgres: cannot connect: {}", format_error_chain(error)))
+        .with_code(error.code().map(SqlState::code))
 }
 
 /// Classifies a statement error by its possible effect on the server.

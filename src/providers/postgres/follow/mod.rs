@@ -23,6 +23,8 @@ use super::{OnDiverged, PostgresFollow};
 use crate::postgres::client::owner::Owner;
 use crate::postgres::client::programs::{ProcessOutput, Program, Target};
 use crate::postgres::client::{Session, connect};
+use crate::postgres::configuration::files::Files;
+use crate::postgres::configuration::{alter_system, lines, recovery};
 use crate::postgres::manager::{RoleChange, check_directory_unmanaged, check_if_reachable};
 use crate::postgres::quote::quote_literal;
 use crate::postgres::replication::synchronous::StandbyNames;
@@ -396,6 +398,12 @@ impl Follow {
         }
         let pg_ctl = self.params.bin_directory.join("pg_ctl");
         let config_directory = self.params.config_directory.as_deref();
+        let files = Files { data_directory: self.data_dir.path(), config_directory };
+        let permit = context.acquire_permit()?;
+        let edit = async {
+            files.edit(recovery::ignore_targets).map_err(|error| io_failure("write", &files.auto_conf(), &error))
+        };
+        permit.send(edit).await?;
         let timeout = START_TIMEOUT.min(context.remaining() / 2);
         let program = start_program(&self.params.start, pg_ctl, self.data_dir.path(), config_directory, owner, timeout);
         let permit = context.acquire_permit()?;
@@ -424,19 +432,17 @@ impl Follow {
         );
         let permit = context.acquire_permit()?;
         session.execute(permit, &sql, deadline).await?;
-        let slot = match &self.params.slot {
-            Some(slot) => format!("ALTER SYSTEM SET primary_slot_name = {}", quote_literal(slot)),
-            None => "ALTER SYSTEM SET primary_slot_name = ''".to_owned(),
-        };
         let names = blocking_standby_names(&session, deadline).await?;
+        let (own, mut configuration) =
+            tokio::try_join!(StandbyNames::fetch(&session, deadline), alter_system::read(&session, deadline))?;
         if names.is_some() {
-            StandbyNames::fetch(&session, deadline).await?.set(context, &session, "", deadline).await?;
+            own.change(&mut configuration, "");
         }
-        let statements = [slot.as_str(), "ALTER SYSTEM RESET default_transaction_read_only", "SELECT pg_reload_conf()"];
-        for sql in statements {
-            let permit = context.acquire_permit()?;
-            session.execute(permit, sql, deadline).await?;
-        }
+        configuration.ensure(lines::SLOT, self.params.slot.as_deref().unwrap_or_default());
+        configuration.delete(lines::READ_ONLY);
+        alter_system::save(context, &session, &configuration, deadline).await?;
+        let permit = context.acquire_permit()?;
+        session.execute(permit, "SELECT pg_reload_conf()", deadline).await?;
         Ok(names)
     }
 }

@@ -7,16 +7,6 @@ use crate::postgres::client::Session;
 use crate::sdk::clients::Failure;
 use crate::sdk::readiness::description::{Description, Difference, Harm, Property, harms};
 
-/// A standby does not start, or stops replaying, if one of these is lower than on its primary.
-/// <https://www.postgresql.org/docs/current/hot-standby.html#HOT-STANDBY-ADMIN>
-pub(crate) const LIMITS: [&str; 5] = [
-    "max_connections",
-    "max_prepared_transactions",
-    "max_locks_per_transaction",
-    "max_wal_senders",
-    "max_worker_processes",
-];
-
 /// How the names of the properties begin that are no settings.
 const LOGIN: &str = "login ";
 const COLLATION: &str = "the version of collation ";
@@ -69,7 +59,7 @@ pub(super) async fn describe_pair(
 }
 
 async fn describe(session: &Session, deadline: Instant) -> Result<Description, Failure> {
-    let mut description = Description::from(session.query_all::<Property>(SETTINGS, deadline).await?);
+    let mut description = Description::from(session.query_all_as_client::<Property>(SETTINGS, deadline).await?);
     description.add(TIME_ZONE, session.query_all(OFFSETS, deadline).await);
     description.add("pg_hba.conf, which takes a superuser,", session.query_all(LOGINS, deadline).await);
     let collations = session.query_all(COLLATIONS, deadline).await;

@@ -5,6 +5,7 @@ use std::time::Instant;
 use serde::{Deserialize, Serialize};
 
 use crate::postgres::client::Session;
+use crate::postgres::configuration::lines;
 use crate::postgres::quote::quote_literal;
 use crate::sdk::clients::{Failure, FailureKind};
 use model::{ProbeFacts, Role, Symptom};
@@ -14,11 +15,11 @@ pub(crate) const GUARD_TEXT: &str =
     "Written by failoverd agent: this primary restarts read-only until its role is confirmed.\n";
 
 /// The setting that is `on` while the agent keeps a restarted primary read-only without a recovery.
-pub(crate) const HELD_SETTING: &str = "failoverd.held";
+pub(crate) const HELD_SETTING: &str = lines::HELD.name();
 
 /// The setting that lists the timelines which a server began when it left such a recovery. An abandoned target may have
 /// begun one with the same number at the same position, and their history files would be equal.
-pub(crate) const OWN_TIMELINES: &str = "failoverd.own_timelines";
+pub(crate) const OWN_TIMELINES: &str = lines::OWN_TIMELINES.name();
 
 /// True if a primary began its current timeline by leaving such a recovery, and not as a promoted standby.
 pub(crate) async fn is_on_own_timeline(session: &Session, deadline: Instant) -> Result<bool, Failure> {

@@ -7,6 +7,7 @@ pub(super) mod description;
 pub(crate) mod facts;
 pub(super) mod held;
 pub(crate) mod questions;
+pub(crate) mod refused_wal;
 pub(crate) mod silent_standbys;
 pub(super) mod synchronous;
 pub(crate) mod timeline;

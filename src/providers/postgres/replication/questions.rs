@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use super::synchronous::StandbyNames;
 use crate::postgres::client::Session;
+use crate::postgres::configuration::alter_system::UNREADABLE_FILE;
 use crate::postgres::standby::commit_hang_reason;
 use crate::sdk::clients::Failure;
 use crate::sdk::failure::one_line;
@@ -27,7 +28,7 @@ const FENCE_HOLDS: &str = "SELECT name || ' is set on its command line, where a 
     WHERE name IN ('default_transaction_read_only', 'synchronous_standby_names') AND source = 'command line'";
 const RESTART_KEEPS_ROLE: &str = "SELECT 'it could neither reload its settings nor restart: ' || \
     concat_ws(': ', sourcefile || ':' || sourceline, error) FROM pg_file_settings \
-    WHERE error IS NOT NULL AND (name IS NULL OR error LIKE 'unrecognized%')";
+    WHERE error LIKE 'unrecognized%'";
 
 /// The server that a step changes.
 pub(crate) struct ServerCheck<'a> {
@@ -39,6 +40,7 @@ pub(crate) struct ServerCheck<'a> {
 
 impl DatabaseCheck for ServerCheck<'_> {
     async fn answer(&mut self, question: Question) -> Result<Answer, Failure> {
+        let restart = format!("{RESTART_KEEPS_ROLE} OR {UNREADABLE_FILE}");
         let sql = match question {
             Question::Promotable => PROMOTABLE,
             Question::CommitsAlone => {
@@ -50,7 +52,7 @@ impl DatabaseCheck for ServerCheck<'_> {
             Question::ServesOldPrimary => SERVES_OLD_PRIMARY,
             Question::Complete => COMPLETE,
             Question::FenceHolds => FENCE_HOLDS,
-            Question::RestartKeepsRole => RESTART_KEEPS_ROLE,
+            Question::RestartKeepsRole => &restart,
         };
         let row = self.session.query(sql, self.deadline).await?.first;
         Ok(Answer::unless(row.into_iter().flatten().flatten().next().map(|problem| one_line(&problem))))

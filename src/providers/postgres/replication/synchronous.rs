@@ -4,17 +4,16 @@
 
 use std::time::Instant;
 
-use crate::postgres::alter_system;
 use crate::postgres::client::Session;
-use crate::sdk::clients::{Failure, FailureKind};
+pub(crate) use crate::postgres::configuration::standby_names::FENCE_NAME;
+use crate::postgres::configuration::{Configuration, alter_system, lines, standby_names};
+use crate::sdk::clients::Failure;
 use crate::sdk::traits::{ActionContext, ActionResult};
 
-/// The standby for which the commits of a fenced primary wait.
-pub(crate) const FENCE_NAME: &str = "failoverd_fence";
 /// The setting by which an agent announces that commits are about to stop waiting.
-pub(crate) const LEAVING: &str = "failoverd.leaving_synchronous";
-pub(crate) const SETTING: &str = "synchronous_standby_names";
-pub(crate) const SUSPENDED: &str = "failoverd.suspended_standby_names";
+pub(crate) const LEAVING: &str = lines::LEAVING.name();
+const SETTING: &str = lines::STANDBY_NAMES.name();
+const SUSPENDED: &str = lines::SUSPENDED_NAMES.name();
 
 /// The standbys that a server waits for, and those that it has.
 pub(crate) struct StandbyNames {
@@ -69,33 +68,18 @@ impl StandbyNames {
         names: &str,
         deadline: Instant,
     ) -> ActionResult<()> {
-        let is_suspension = names.is_empty() || names == FENCE_NAME;
-        // In this order, an interruption never loses the owner's value.
-        if is_suspension {
-            self.remember(context, session, self.unfenced(), deadline).await?;
-        }
-        alter_system::set(context, session, SETTING, names, deadline).await?;
-        if !is_suspension {
-            self.remember(context, session, "", deadline).await?;
-        }
-        Ok(())
+        alter_system::edit(context, session, deadline, |configuration| self.change(configuration, names)).await
     }
 
-    async fn remember(
-        &self,
-        context: &ActionContext,
-        session: &Session,
-        names: &str,
-        deadline: Instant,
-    ) -> ActionResult<()> {
-        if names == self.suspended {
-            return Ok(());
-        }
-        match alter_system::check(session, SUSPENDED, "", deadline).await {
-            Ok(()) => alter_system::set(context, session, SUSPENDED, names, deadline).await,
-            // A promotion must not fail for this.
-            Err(failure) if failure.kind == FailureKind::Denied => Ok(()),
-            Err(failure) => Err(failure.into()),
+    /// Adds a new value to other edits.
+    pub(crate) fn change(&self, configuration: &mut Configuration, names: &str) {
+        standby_names::set(configuration, names, self.unfenced());
+    }
+
+    /// Adds the end of a fence's wait to other edits.
+    pub(crate) fn lift(&self, configuration: &mut Configuration) {
+        if self.is_fenced() || configuration.is_complete() {
+            standby_names::lift(configuration, self.unfenced());
         }
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::catch_up::replication_problem;
+use super::own_lines::{check_own_lines, hidden_settings};
 use super::settings::PostgresRejoin;
 use crate::postgres::agent::client::{AgentAddress, call, change, checks, status};
 use crate::postgres::agent::protocol::{Checks, JobState, NOTE_SEPARATOR, Operation, ServerState, Status};
@@ -94,7 +95,10 @@ impl Rejoin {
         if self.params.agent.is_none() {
             followers = standby.query_value(NAME_QUERY, deadline).await.ok().map(|name| vec![name]);
         }
-        ServerPair { primary: &primary, standby: &standby, followers, deadline }.findings(&context.subject).await
+        let mut findings =
+            ServerPair { primary: &primary, standby: &standby, followers, deadline }.findings(&context.subject).await?;
+        findings.extend(check_own_lines(&context.subject, &primary, &standby, deadline).await);
+        Ok(findings)
     }
 
     /// Returns the agent's receipt for a saved copy. An agent of an earlier release has none.
@@ -142,7 +146,7 @@ fn warnings(subject: &str, checks: &Checks) -> Vec<Finding> {
         );
         warning(subject, ARCHIVING, &problem)
     });
-    unit.into_iter().chain(archive).collect()
+    unit.into_iter().chain(archive).chain(hidden_settings(subject, &checks.hidden_settings)).collect()
 }
 
 fn run_name(context: &ActionContext) -> String {

@@ -62,13 +62,14 @@ pub const OUTLASTS_DEPLOY: &str = "a move outlasts the next deploy";
 pub const CUSTOMER_KEY: &str = "customer-managed key";
 
 pub(crate) const ARCHIVING: &str = "archiving";
+pub(crate) const HIDDEN_SETTINGS: &str = "hidden_settings";
 pub(crate) const OTHER_STANDBYS: &str = "other_standbys";
 pub(crate) const SYSTEMD_UNIT: &str = "systemd_unit";
 
 /// True for a problem that a move would cause beside the service, which would be writable all the same.
 #[doc(hidden)]
 pub fn spares_service(finding: &Finding) -> bool {
-    let names = [ARCHIVING, OTHER_STANDBYS, SYSTEMD_UNIT];
+    let names = [ARCHIVING, HIDDEN_SETTINGS, OTHER_STANDBYS, SYSTEMD_UNIT];
     finding
         .seen
         .get(ACCEPT_AS)

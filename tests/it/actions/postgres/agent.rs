@@ -25,6 +25,7 @@ use fleet::{eventually, scratch_dir};
 
 mod far_and_busy;
 mod ordinary;
+mod owners_settings;
 
 /// A primary with its agent in `east`, and its standby in `west`.
 struct Fixture {

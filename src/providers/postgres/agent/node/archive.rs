@@ -165,10 +165,8 @@ pub(super) async fn upload_rest(server: &Server, end: &str, successor: &Source) 
     let (command, deadline) =
         (server.setting("archive_command").await.unwrap_or_default(), Instant::now() + UPLOAD_TIME);
     while let Some(name) = rest.first().filter(|_| !command.is_empty()) {
-        let script = format!("cd \"$0\" || exit\n{}", fill_in(&command, name, &format!("pg_wal/{name}")));
-        let arguments = vec!["-c".into(), script.into(), server.data_dir.path().into()];
-        let upload = server.run("/bin/sh".into(), arguments, deadline.saturating_duration_since(Instant::now()));
-        if !upload.await.is_ok_and(|process| process.well) {
+        let program = server.owners_command(fill_in(&command, name, &format!("pg_wal/{name}")));
+        if !async { program?.output(deadline, None).await }.await.is_ok_and(|process| process.well) {
             break;
         }
         mark(server, name, "ready", "done");

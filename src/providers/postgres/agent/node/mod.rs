@@ -8,6 +8,7 @@ mod isolation;
 mod lineage;
 mod monitor;
 mod overrides;
+mod own_lines;
 mod peers;
 mod progress;
 mod rejoin;
@@ -18,6 +19,7 @@ mod settings;
 mod slots;
 mod source;
 mod state;
+mod stored_address;
 mod stranded;
 mod supervisor;
 mod synchronized_slots;
@@ -30,6 +32,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use self::clean_restart::CleanRestart;
 use self::monitor::Monitor;
 use self::server::{Fenced, QUERY_TIMEOUT, Server};
 use self::state::{DaemonMode, StateFile};
@@ -55,6 +58,7 @@ pub struct Node {
     last_heartbeat: Mutex<Instant>,
     is_restarting: AtomicBool,
     last_acting_daemon: Mutex<Instant>,
+    restart: CleanRestart,
 }
 
 impl Node {
@@ -65,7 +69,7 @@ impl Node {
     pub fn open(settings: AgentSettings) -> Result<Arc<Self>, StateError> {
         let state = StateFile::open(&settings.data_directory)?;
         let last_heartbeat = Mutex::new(Instant::now());
-        let server = Server::new(settings);
+        let server = Server::new(settings, state.get().limits);
         server.release_wal();
         Ok(Arc::new(Self {
             server,
@@ -74,6 +78,7 @@ impl Node {
             state,
             changes: Arc::default(),
             last_heartbeat,
+            restart: CleanRestart::default(),
         }))
     }
 
@@ -126,7 +131,14 @@ impl Node {
     /// Tries what a rejoin needs, without changing anything.
     pub async fn checks(&self) -> Checks {
         let (receipt, skipped_segments) = (self.state.get().receipt, archive::skipped(&self.state));
-        Checks { receipt, skipped_segments, ..checks::run(&self.server).await }
+        let hidden_settings = own_lines::hidden_by_earlier_release(&self.server, &self.state);
+        Checks { receipt, skipped_segments, hidden_settings, ..checks::run(&self.server).await }
+    }
+
+    /// Looks a last time whether the server shuts down. When the machine does, the agent ends just after the server.
+    #[doc(hidden)]
+    pub fn finish(&self) {
+        self.restart.check(&self.server, &self.state);
     }
 
     /// Leaves the server to itself, because the agent is being removed. A primary that takes writes then restarts as
@@ -141,7 +153,8 @@ impl Node {
             return tracing::warn!("the agent is removed, and {observed}: {} keeps it read-only", signal.display());
         }
         self.state.update(|state| state.daemon_modes.clear());
-        match self.server.remove_signal() {
+        let tidy = |configuration: &mut _| own_lines::tidy(&self.server, &self.state, configuration, true);
+        match self.server.remove_signal().and_then(|()| self.server.edit(tidy).map(drop)) {
             Ok(()) => tracing::info!("the agent is removed: this primary from now on restarts as usual"),
             Err(failure) => tracing::error!("this primary would restart read-only: {failure}"),
         }
@@ -155,8 +168,7 @@ impl Node {
     /// Like [`Self::watch`]. Commits stop waiting for a synchronous standby that is gone for `asynchronous_after`.
     pub async fn watch_with(&self, asynchronous_after: Option<Duration>) {
         let release = Release::new(asynchronous_after, &self.last_acting_daemon);
-        let restart = clean_restart::CleanRestart::default();
-        let mut monitor = Monitor::new(&self.server, &self.state, &self.last_heartbeat, release, &restart);
+        let mut monitor = Monitor::new(&self.server, &self.state, &self.last_heartbeat, release, &self.restart);
         let checks = async {
             loop {
                 if let Ok(_changing) = self.changes.try_lock() {
@@ -167,7 +179,7 @@ impl Node {
         };
         tokio::select! {
             () = checks => {}
-            () = restart.watch(&self.server, &self.state) => {}
+            () = self.restart.watch(&self.server, &self.state) => {}
         }
     }
 

@@ -8,15 +8,16 @@ use super::archive::Handover;
 use super::clean_restart::{CleanRestart, is_stopping};
 use super::isolation::{Isolation, MAX_SILENCE};
 use super::lineage::check_not_behind;
+use super::own_lines::{self, OwnLines};
 use super::peers::{Peers, Role};
 use super::role_settings::RoleSettings;
-use super::server::{QUERY_TIMEOUT, Server};
+use super::server::{QUERY_TIMEOUT, Server, action_context, to_failure};
 use super::state::{DaemonMode, State, StateFile};
-use super::synchronized_slots;
 use super::synchronous::{self, Release};
+use super::{stored_address, synchronized_slots};
 use crate::postgres::agent::protocol::{FenceState, ServerState};
 use crate::postgres::client::{Session, connect_unless_silent};
-use crate::postgres::replication::held::HELD_SETTING;
+use crate::postgres::configuration::{alter_system, lines, recovery};
 use crate::postgres::replication::synchronous::StandbyNames;
 
 use crate::sdk::clients::Failure;
@@ -48,6 +49,9 @@ pub(super) struct Monitor<'a> {
     /// True if the primary of this standby has let the agent in when it last tried.
     has_primary_answered: bool,
     settings: RoleSettings<'a>,
+    own_lines: OwnLines<'a>,
+    /// The last time that the stored address was compared with `postgres.peers`, and why it could not follow that.
+    last_renewal: Option<(Instant, Result<(), Failure>)>,
     release: Release<'a>,
     archive: Handover<'a>,
     isolation: Isolation,
@@ -77,6 +81,8 @@ impl<'a> Monitor<'a> {
             last_learned: None,
             has_primary_answered: false,
             settings: RoleSettings::new(server, state),
+            own_lines: OwnLines::new(server, state),
+            last_renewal: None,
             release,
             archive: Handover::new(server, state),
             isolation: Isolation::default(),
@@ -92,6 +98,12 @@ impl<'a> Monitor<'a> {
         if has_other_role || !self.may_go_on_alone() {
             self.isolation.end();
         }
+        let tidied = match &session {
+            _ if self.state.get().is_resuming || is_stopping(self.server) => Ok(()),
+            Some(session) => self.own_lines.check(session, &observed).await,
+            None if self.state.get().fence.is_none() => self.own_lines.restart_after_failed_recovery(&observed).await,
+            None => Ok(()),
+        };
         let result = match (&observed, &session) {
             _ if self.state.get().is_resuming => self.finish_restart(&observed).await,
             (_, Some(_)) if is_stopping(self.server) => Ok(()),
@@ -109,7 +121,8 @@ impl<'a> Monitor<'a> {
             _ => Ok(()),
         };
         self.session = session;
-        let message = result.map_or_else(|failure| format!("{observed}: {failure}"), |()| observed.to_string());
+        let message =
+            result.and(tidied).map_or_else(|failure| format!("{observed}: {failure}"), |()| observed.to_string());
         if message != self.last_message {
             tracing::info!("{message}");
             self.last_message = message;
@@ -154,7 +167,11 @@ impl<'a> Monitor<'a> {
             }
             _ => {}
         }
-        self.server.configure(HELD_SETTING, "off")?;
+        self.end_hold(session).await
+    }
+
+    async fn end_hold(&self, session: &Session) -> Result<(), Failure> {
+        self.server.edit(|configuration| configuration.delete(lines::HELD))?;
         session.query("SELECT pg_reload_conf()", Instant::now() + QUERY_TIMEOUT).await.ok();
         self.state.update(|state| state.is_held_by_settings = false);
         Ok(())
@@ -169,11 +186,21 @@ impl<'a> Monitor<'a> {
             self.has_primary_answered = self.learn_from(source, session).await;
             self.last_learned = Some(Instant::now());
         }
-        if source.is_some() && self.has_primary_answered {
+        let adjusted = if source.is_some() && self.has_primary_answered {
             self.settings.follow(session).await
         } else {
             self.settings.expect_promotion(session).await
+        };
+        adjusted.and(self.renew_address(session).await)
+    }
+
+    async fn renew_address(&mut self, session: &Session) -> Result<(), Failure> {
+        if let Some((_, result)) = self.last_renewal.as_ref().filter(|(at, _)| at.elapsed() < LEARN_INTERVAL) {
+            return result.clone();
         }
+        let result = stored_address::renew(self.server, self.state, session).await;
+        self.last_renewal = Some((Instant::now(), result.clone()));
+        result
     }
 
     /// Records what this standby must know to take over. Returns false if its primary cannot be asked, which readiness
@@ -184,6 +211,7 @@ impl<'a> Monitor<'a> {
         let _unknown = tokio::join!(
             synchronous::learn(self.state, session, &primary),
             synchronized_slots::learn(self.state, &primary),
+            own_lines::learn_limits(self.server, self.state, &primary),
             self.archive.follow(source, &primary)
         );
         true
@@ -224,9 +252,7 @@ impl<'a> Monitor<'a> {
             self.last_streaming = None;
             tracing::info!("no daemon may change this primary, which from now on restarts as usual");
         }
-        if standbys > 0 || lock(self.last_heartbeat).elapsed() < MAX_SILENCE {
-            self.restart.allow(&names);
-        }
+        self.restart.record_primary(&names, standbys > 0 || lock(self.last_heartbeat).elapsed() < MAX_SILENCE);
         self.release.check(session, &names).await?;
         if standbys == 0 || !(mode == Some(DaemonMode::Acting) || self.server.is_guarded()) {
             return Ok(());
@@ -234,7 +260,8 @@ impl<'a> Monitor<'a> {
         self.last_streaming = Some(Instant::now());
         if !self.server.data_dir.has_standby_signal() {
             // The restart after the crash of a backend does not read the settings again.
-            session.query("ALTER SYSTEM SET primary_conninfo = ''", deadline).await?;
+            let context = action_context(0, QUERY_TIMEOUT);
+            alter_system::edit(&context, session, deadline, recovery::follow_nobody).await.map_err(to_failure)?;
             session.query("SELECT pg_reload_conf()", deadline).await?;
             self.server.guard()?;
             tracing::info!("a standby streams from this primary, which from now on restarts read-only");
@@ -326,6 +353,10 @@ impl<'a> Monitor<'a> {
         }
         if fence.is_some() || is_held_by_settings {
             self.server.lift_read_only(self.epoch()).await?;
+        }
+        // It may stay read-only, if its owner has set that.
+        if is_held_by_settings {
+            self.end_hold(session).await?;
         }
         if *observed == ServerState::Held {
             session.query("SELECT pg_promote(false)", Instant::now() + QUERY_TIMEOUT).await?;

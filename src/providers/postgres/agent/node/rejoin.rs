@@ -8,26 +8,25 @@ use std::path::PathBuf;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use super::server::{AUTO_CONF, QUERY_TIMEOUT, Server, action_context, to_failure};
+use super::server::{QUERY_TIMEOUT, Server, action_context, to_failure};
 use super::source::Source;
 use super::state::StateFile;
 use super::stranded::{self, Surplus};
 use super::twins::Sample;
 use super::wal::{self, ControlData, Span};
-use super::{archive, checks, first_standby, progress, slots};
+use super::{archive, checks, first_standby, own_lines, progress, slots, stored_address};
 use crate::postgres::agent::protocol::{FenceState, JobState, NOTE_SEPARATOR, ServerState};
 use crate::postgres::client::connect;
 use crate::postgres::client::programs::Target;
+use crate::postgres::configuration::{AUTO_CONF, lines, recovery};
 use crate::postgres::data_settings::{OnDiverged, PostgresFollow};
 use crate::postgres::follow::config_backup::ConfigBackup;
 use crate::postgres::follow::data_dir::{DirState, io_failure, run_blocking};
 use crate::postgres::follow::{Follow, disks};
-use crate::postgres::replication::held::OWN_TIMELINES;
 use crate::postgres::survey;
 use crate::sdk::action::phases::READ_TIMEOUT;
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::config::SecretText;
-use crate::sdk::net::database_url;
 use crate::sdk::rejoin::receipt::{Proof, Receipt};
 use crate::sdk::rejoin::steps::{Comparison, OldData, Replacement, replace};
 use crate::sdk::sync::lock;
@@ -446,19 +445,25 @@ impl Rejoin<'_> {
             state.is_new_copy |= method == Method::Copy;
         });
         self.restore_settings().await?;
-        server.configure("primary_conninfo", &self.conninfo()?)?;
-        server.configure("primary_slot_name", source.slot.as_deref().unwrap_or_default())?;
-        server.configure(OWN_TIMELINES, "")?;
+        stored_address::write(server, self.state, self.url)?;
+        server.edit(|configuration| {
+            configuration.ensure(lines::SLOT, source.slot.as_deref().unwrap_or_default());
+            configuration.delete(lines::OWN_TIMELINES);
+            recovery::ignore_targets(configuration);
+        })?;
         self.raise_limits(source).await?;
         self.start(source).await
     }
 
     /// Raises the limits with which the server would not start as a standby of `source`.
     async fn raise_limits(&self, source: &Source) -> Result<(), Failure> {
-        for (name, needed) in &source.limits {
+        own_lines::record_limits(self.server, self.state, source.limits.clone());
+        for (line, _) in recovery::LIMITS {
+            let name = line.name();
+            let Some(needed) = source.limits.get(name) else { continue };
             let own = self.server.setting(name).await.and_then(|value| value.parse::<u64>().ok());
             if let Some(own) = own.filter(|own| own < needed) {
-                self.server.configure(name, &needed.to_string())?;
+                self.server.edit(|configuration| configuration.replace(line, &needed.to_string()))?;
                 lock(&self.notes)
                     .push(format!("Its {name} was raised from {own} to the primary's {needed}, in {AUTO_CONF}"));
             }
@@ -470,21 +475,6 @@ impl Rejoin<'_> {
         let (sql, deadline) =
             ("SELECT sum(pg_database_size(oid))::text FROM pg_database", Instant::now() + READ_TIMEOUT);
         connect(self.url, None, deadline).await?.query_count(sql, deadline).await
-    }
-
-    /// Returns the primary's address. The standby keeps its name, by which commits may wait for it.
-    fn conninfo(&self) -> Result<String, Failure> {
-        let url = self.url.read().map_err(|error| Failure::refused(error.to_string()))?;
-        let url =
-            database_url::normalize(url.trim()).map_err(|reason| Failure::refused(format!("the address {reason}")))?;
-        let missing_name = if url.contains("application_name=") { None } else { self.state.get().standby_name };
-        Ok(match missing_name {
-            Some(name) => {
-                let name = percent_encoding::utf8_percent_encode(&name, percent_encoding::NON_ALPHANUMERIC);
-                format!("{url}{}application_name={name}", if url.contains('?') { '&' } else { '?' })
-            }
-            None => url.into_owned(),
-        })
     }
 
     async fn start(&self, source: &Source) -> Result<Attempt, Failure> {
@@ -534,9 +524,11 @@ impl Rejoin<'_> {
             source.timeline
         );
         let (mut position, mut advanced_at, mut was_streaming) = (String::new(), Instant::now(), false);
+        let mut last_error = None;
         while advanced_at.elapsed() < patience {
-            let progress =
-                self.server.query(&sql, READ_TIMEOUT).await.unwrap_or_else(|_| self.server.replayed_segment());
+            let answer = self.server.query(&sql, READ_TIMEOUT).await;
+            last_error = answer.as_ref().err().map(|failure| failure.reason.clone());
+            let progress = answer.unwrap_or_else(|_| self.server.replayed_segment());
             let is_streaming = progress.as_deref() == Some("streaming");
             // A receiver also shows as streaming for the moment before the primary refuses it.
             if is_streaming && was_streaming {
@@ -550,7 +542,10 @@ impl Rejoin<'_> {
             }
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
-        Err(Failure::retryable("the standby does not stream from the primary; see the PostgreSQL log"))
+        Err(Failure::retryable(match last_error {
+            Some(error) => format!("the standby cannot be asked whether it streams: {error}"),
+            None => "the standby does not stream from the primary; see the PostgreSQL log".to_owned(),
+        }))
     }
 }
 

@@ -13,10 +13,10 @@ use super::archive::fill_in;
 use super::overrides::Setting;
 use super::server::Server;
 use crate::postgres::client::Session;
-use crate::postgres::client::programs::Program;
+use crate::postgres::configuration::lines::{self, Line};
 use crate::sdk::failure::Failure;
 
-pub(super) const SETTING: &str = "restore_command";
+pub(super) const SETTING: Line = lines::RESTORE_COMMAND;
 /// The command is suspended when the first test has taken this long.
 const SUSPEND_AFTER: Duration = Duration::from_secs(2);
 /// An archive that answers within this time is only slow, and is used again.
@@ -54,7 +54,7 @@ impl ArchiveTest {
             }
         };
         if is_silent && !setting.is_overridden {
-            tracing::warn!("neither the primary nor the archive answers: {SETTING} is suspended");
+            tracing::warn!("neither the primary nor the archive answers: restore_command is suspended");
             setting.replace("").await?;
         }
         Ok(())
@@ -65,10 +65,7 @@ impl ArchiveTest {
 fn request_missing_file(server: &Server, command: &str) -> Result<AbortOnDropHandle<bool>, Failure> {
     // `%r` is the oldest segment that the archive must keep.
     let command = fill_in(command, "7FFFFFFF.history", "pg_wal/failoverd_archive_test").replace("%r", &"0".repeat(24));
-    let script = format!("cd \"$0\" || exit\n{command}\nrm -f pg_wal/failoverd_archive_test");
-    let arguments = vec!["-c".into(), script.into(), server.data_dir.path().into()];
-    let program =
-        Program { path: "/bin/sh".into(), arguments, environment: Vec::new(), owner: Some(server.owner()?.ids()) };
+    let program = server.owners_command(format!("{command}\nrm -f pg_wal/failoverd_archive_test"))?;
     let deadline = Instant::now() + TEST_TIMEOUT;
     Ok(AbortOnDropHandle::new(tokio::spawn(async move {
         let _file_is_missing = program.output(deadline, None).await;

@@ -8,6 +8,7 @@ use super::server::Server;
 use super::state::{DaemonMode, StateFile};
 use super::{synchronized_slots, wal_retention};
 use crate::postgres::client::Session;
+use crate::postgres::configuration::lines::Line;
 use crate::sdk::failure::Failure;
 
 /// To read a setting's source, the server lists all of them.
@@ -75,8 +76,8 @@ impl<'a> RoleSettings<'a> {
     }
 }
 
-async fn restore(session: &Session, name: &'static str) -> Result<(), Failure> {
-    match Setting::fetch(session, name).await? {
+async fn restore(session: &Session, line: Line) -> Result<(), Failure> {
+    match Setting::fetch(session, line).await? {
         Some(setting) => setting.restore().await,
         None => Ok(()),
     }

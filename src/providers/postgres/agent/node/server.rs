@@ -9,7 +9,7 @@ use std::ffi::OsString;
 use std::fs;
 use std::io::{self, Read, Seek, Write};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -22,6 +22,9 @@ use crate::postgres::agent::protocol::ServerState;
 use crate::postgres::client::owner::Owner;
 use crate::postgres::client::programs::{ProcessOutput, Program, Target};
 use crate::postgres::client::{Session, connect};
+use crate::postgres::configuration::files::{Files, format_line};
+use crate::postgres::configuration::recovery::{self, Limits};
+use crate::postgres::configuration::{AUTO_CONF, Configuration, lines};
 use crate::postgres::follow::data_dir::{DataDir, ServerProcess, io_failure};
 use crate::postgres::follow::disks::remove_tree;
 use crate::postgres::follow::{START_LOG, start_program};
@@ -29,14 +32,14 @@ use crate::postgres::replication::held::GUARD_TEXT;
 use crate::postgres::settings::PostgresFence;
 use crate::sdk::clients::Failure;
 use crate::sdk::host::private_file;
+use crate::sdk::sync::lock;
 use crate::sdk::traits::{ActionContext, ActionError, Authority, Denied, TryAction};
 use model::{Applied, Epoch, Verified};
 
 /// The part of the log in which the reason for a failed start is looked for.
 const MAX_LOG_BYTES: u64 = 1 << 20;
-pub(super) const AUTO_CONF: &str = "postgresql.auto.conf";
 /// Keeps a checkpoint from recycling the WAL that a rejoin counts and rewinds. The odd value identifies the line.
-const KEEP_WAL: &str = "wal_keep_size = '1048575MB'\n";
+const ALL_WAL: &str = "1048575MB";
 
 /// Timeout of a query, and of each answer in a login to a peer.
 pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -81,12 +84,40 @@ pub(super) struct Server {
     pub(super) settings: AgentSettings,
     pub(super) data_dir: DataDir,
     supervisor: Supervisor,
+    /// The limits that the start guard needs.
+    limits: Mutex<Limits>,
+    /// Held while `postgresql.auto.conf` is read and written again.
+    editing: Mutex<()>,
 }
 
 impl Server {
-    pub(super) fn new(settings: AgentSettings) -> Self {
+    pub(super) fn new(settings: AgentSettings, limits: Limits) -> Self {
         let supervisor = Supervisor::new(settings.config_directory.as_deref());
-        Self { data_dir: DataDir::new(&settings.data_directory), supervisor, settings }
+        let data_dir = DataDir::new(&settings.data_directory);
+        Self { data_dir, supervisor, settings, limits: Mutex::new(limits), editing: Mutex::default() }
+    }
+
+    pub(super) fn limits(&self) -> Limits {
+        lock(&self.limits).clone()
+    }
+
+    pub(super) fn set_limits(&self, limits: Limits) {
+        *lock(&self.limits) = limits;
+    }
+
+    pub(super) fn files(&self) -> Files<'_> {
+        Files { data_directory: self.data_dir.path(), config_directory: self.settings.config_directory.as_deref() }
+    }
+
+    /// True if the owner has asked for a recovery from a backup.
+    pub(super) fn is_being_restored(&self) -> bool {
+        self.file("recovery.signal").exists()
+    }
+
+    /// Returns the postmaster's status, such as `ready` or `stopping`, from the eighth line of its PID file.
+    /// <https://www.postgresql.org/docs/current/storage-file-layout.html>
+    pub(super) fn status(&self) -> Option<String> {
+        Some(fs::read_to_string(self.file("postmaster.pid")).ok()?.lines().nth(7)?.trim().to_owned())
     }
 
     pub(super) fn file(&self, name: &str) -> PathBuf {
@@ -104,7 +135,7 @@ impl Server {
         self.postmaster().is_some()
     }
 
-    fn postmaster(&self) -> Option<i32> {
+    pub(super) fn postmaster(&self) -> Option<i32> {
         match self.data_dir.process() {
             ServerProcess::Primary { pid } | ServerProcess::Standby { pid } => Some(pid),
             ServerProcess::None => None,
@@ -172,8 +203,14 @@ impl Server {
         if !self.file("PG_VERSION").exists() || self.data_dir.has_standby_signal() {
             return Ok(());
         }
-        // After a restart it must not stream from the server that it once followed.
-        self.configure("primary_conninfo", "")?;
+        let is_being_restored = self.is_being_restored();
+        self.edit(|configuration| {
+            if is_being_restored {
+                recovery::follow_nobody(configuration);
+            } else {
+                recovery::prepare_hold(configuration, &self.limits());
+            }
+        })?;
         self.append("standby.signal", GUARD_TEXT)
     }
 
@@ -182,32 +219,22 @@ impl Server {
         remove_tree(&signal).map_err(|error| io_failure("remove", &signal, &error))
     }
 
-    /// Writes a setting as `ALTER SYSTEM` does, whether or not the server runs.
-    pub(super) fn configure(&self, name: &str, value: &str) -> Result<(), Failure> {
-        self.configure_all(&[(name, value)])
+    /// Edits our lines as `ALTER SYSTEM` does, whether or not the server runs.
+    pub(super) fn edit(&self, change: impl FnOnce(&mut Configuration)) -> Result<Configuration, Failure> {
+        let _editing = lock(&self.editing);
+        self.files().edit(change).map_err(|error| io_failure("write", &self.file(AUTO_CONF), &error))
     }
 
-    /// Writes several settings at once.
-    pub(super) fn configure_all(&self, settings: &[(&str, &str)]) -> Result<(), Failure> {
-        let quote = |value: &str| value.replace('\\', "\\\\").replace('\'', "''").replace('\n', " ");
-        self.edit_settings(|text| {
-            let is_kept = |line: &&str| settings.iter().all(|(name, _)| line.split([' ', '=']).next() != Some(name));
-            let written = settings.iter().map(|(name, value)| format!("{name} = '{}'\n", quote(value)));
-            text.lines().filter(is_kept).map(|line| format!("{line}\n")).chain(written).collect()
-        })
-    }
-
-    fn edit_settings(&self, edit: impl FnOnce(&str) -> String) -> Result<(), Failure> {
-        let path = self.file(AUTO_CONF);
-        if !path.exists() {
-            self.append(AUTO_CONF, "")?;
-        }
-        let text = fs::read_to_string(&path).map_err(|error| io_failure("read", &path, &error))?;
-        let edited = edit(&text);
-        if edited == text {
-            return Ok(());
-        }
-        private_file::replace(&path, edited.as_bytes()).map_err(|error| io_failure("write", &path, &error))
+    /// Adds or removes the line that keeps all WAL. It follows any other line of that setting, and displaces none.
+    fn set_keeping_wal(&self, is_keeping: bool) -> Result<(), Failure> {
+        let (_editing, own) = (lock(&self.editing), format_line(lines::WAL_KEEP_SIZE.name(), ALL_WAL).into_bytes());
+        let rewritten = self.files().rewrite(|lines| {
+            lines.retain(|line| *line != own);
+            if is_keeping {
+                lines.push(own);
+            }
+        });
+        rewritten.map_err(|error| io_failure("write", &self.file(AUTO_CONF), &error))
     }
 
     async fn reload(&self) -> Result<(), Failure> {
@@ -220,21 +247,19 @@ impl Server {
     /// Turns the hold of a server that is stopped or in recovery into a fence, which the daemon can tell apart.
     pub(super) async fn mark_fenced(&self) -> Result<(), Failure> {
         if self.file("PG_VERSION").exists() {
-            self.configure("default_transaction_read_only", "on")?;
+            self.edit(|configuration| configuration.set(lines::READ_ONLY, "on"))?;
         }
         self.reload().await
     }
 
     /// Keeps all WAL until [`Self::release_wal`].
     pub(super) async fn keep_wal(&self) -> Result<(), Failure> {
-        self.edit_settings(|text| format!("{}\n{KEEP_WAL}", text.trim_end()))?;
+        self.set_keeping_wal(true)?;
         self.reload().await
     }
 
     pub(super) fn release_wal(&self) {
-        if self.file(AUTO_CONF).exists()
-            && let Err(failure) = self.edit_settings(|text| text.replace(KEEP_WAL, ""))
-        {
+        if let Err(failure) = self.set_keeping_wal(false) {
             tracing::error!("wal_keep_size stays raised: {failure}");
         }
     }
@@ -347,9 +372,9 @@ impl Server {
 
     /// Returns the highest epoch that an action has stored on the server.
     pub(super) fn stored_epoch(&self) -> u64 {
-        let settings = fs::read_to_string(self.file(AUTO_CONF)).unwrap_or_default();
-        let epoch = |line: &str| line.strip_prefix("failoverd.epoch_")?.split([' ', '=']).next()?.parse().ok();
-        settings.lines().filter_map(epoch).max().unwrap_or_default()
+        let settings = fs::read(self.file(AUTO_CONF)).unwrap_or_default();
+        let epoch = |line: &str| line.strip_prefix(lines::EPOCH.name())?.split([' ', '=']).next()?.parse().ok();
+        String::from_utf8_lossy(&settings).lines().filter_map(epoch).max().unwrap_or_default()
     }
 
     /// Runs a program as the owner of the data directory.
@@ -376,20 +401,38 @@ impl Server {
 
     /// Returns the value of a setting in the configuration files, whether or not the server runs.
     pub(super) async fn setting(&self, name: &str) -> Option<String> {
-        self.read_configuration(vec!["-C".into(), name.into()]).await
+        let directory = self.settings.config_directory.as_deref().unwrap_or(self.data_dir.path());
+        let arguments = vec!["-C".into(), name.into(), "-D".into(), directory.into()];
+        let process = self.run(self.settings.bin_directory.join("postgres"), arguments, START_TIMEOUT).await.ok()?;
+        process.well.then(|| process.output.trim().to_owned())
     }
 
     /// True if this installation knows the setting and takes the value. A locale may be missing, for example.
-    pub(super) async fn accepts_setting(&self, name: &str, value: &str) -> bool {
-        let arguments = vec!["-C".into(), "port".into(), "-c".into(), format!("{name}={value}").into()];
-        self.read_configuration(arguments).await.is_some()
+    ///
+    /// The value may be a secret, and every user of the machine can read a command line. So it goes into a private file.
+    pub(super) async fn accepts_setting(&self, name: &str, value: &str) -> Result<bool, Failure> {
+        let (path, owner) = (self.data_dir.path().with_added_extension("failoverd-setting"), self.owner()?);
+        let written =
+            private_file::replace(&path, format_line(name, value).as_bytes()).and_then(|()| owner.chown(&path));
+        written.map_err(|error| io_failure("write", &path, &error))?;
+        let mut option = OsString::from("config_file=");
+        option.push(&path);
+        let arguments = vec!["-C".into(), "port".into(), "-c".into(), option, "-D".into(), self.data_dir.path().into()];
+        let process = self.run(self.settings.bin_directory.join("postgres"), arguments, START_TIMEOUT).await;
+        fs::remove_file(&path).map_err(|error| io_failure("remove", &path, &error))?;
+        Ok(process?.well)
     }
 
-    async fn read_configuration(&self, mut arguments: Vec<OsString>) -> Option<String> {
-        let directory = self.settings.config_directory.as_deref().unwrap_or(self.data_dir.path());
-        arguments.extend(["-D".into(), directory.into()]);
-        let process = self.run(self.settings.bin_directory.join("postgres"), arguments, START_TIMEOUT).await.ok()?;
-        process.well.then(|| process.output.trim().to_owned())
+    /// Returns a program that runs one of the owner's commands in the data directory, as the server does. The command may
+    /// hold a secret, so it is passed in the environment.
+    pub(super) fn owners_command(&self, command: String) -> Result<Program, Failure> {
+        let script = r#"cd "$0" || exit; command=$FAILOVERD_COMMAND; unset FAILOVERD_COMMAND; eval "$command""#;
+        Ok(Program {
+            path: "/bin/sh".into(),
+            arguments: vec!["-c".into(), script.into(), self.data_dir.path().into()],
+            environment: vec![("FAILOVERD_COMMAND", command)],
+            owner: Some(self.owner()?.ids()),
+        })
     }
 
     pub(super) async fn start(&self) -> Result<(), Failure> {
@@ -455,11 +498,9 @@ impl Server {
         Some(format!("{} {detail}", &failure[failure.find("FATAL:").unwrap_or(0)..]))
     }
 
-    /// Waits until the server accepts connections, which it notes in the eighth line of its PID file.
-    /// <https://www.postgresql.org/docs/current/storage-file-layout.html>
+    /// Waits until the server accepts connections.
     async fn wait_until_ready(&self) {
-        let is_ready = |text: String| text.lines().nth(7).is_some_and(|status| status.trim() == "ready");
-        while !(self.is_running() && fs::read_to_string(self.file("postmaster.pid")).is_ok_and(is_ready)) {
+        while !(self.is_running() && self.status().as_deref() == Some("ready")) {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
@@ -523,7 +564,7 @@ impl Server {
         };
         guarded?;
         if self.is_guarded() {
-            self.configure(&format!("failoverd.epoch_{epoch}"), "agent")?;
+            self.edit(|configuration| configuration.set_epoch(epoch, "agent"))?;
             self.mark_fenced().await?;
         }
         Ok(fenced)

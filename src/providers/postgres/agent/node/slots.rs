@@ -8,6 +8,7 @@ use std::time::Instant;
 use super::server::Server;
 use super::state::Slot;
 use crate::postgres::client::connect;
+use crate::postgres::configuration::lines;
 use crate::postgres::quote::quote_literal;
 use crate::sdk::action::phases::READ_TIMEOUT;
 use crate::sdk::clients::Failure;
@@ -82,7 +83,7 @@ pub(super) async fn attach(server: &Server, url: &SecretText) -> Result<bool, Fa
     let Some(name) = primary.query(&sql, deadline).await?.first.into_iter().flatten().flatten().next() else {
         return Ok(false);
     };
-    server.configure("primary_slot_name", &name)?;
+    server.edit(|configuration| configuration.ensure(lines::SLOT, &name))?;
     server.query("SELECT pg_reload_conf()", READ_TIMEOUT).await?;
     Ok(true)
 }

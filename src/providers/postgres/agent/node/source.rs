@@ -7,8 +7,8 @@ use super::peers::Role;
 use super::server::Server;
 use super::wal::{self, Span};
 use crate::postgres::client::connect;
+use crate::postgres::configuration::recovery::{Limits, fetch_limits};
 use crate::postgres::quote::quote_literal;
-use crate::postgres::replication::description::LIMITS;
 use crate::postgres::replication::held::OWN_TIMELINES;
 use crate::postgres::replication::timeline::history_query;
 use crate::sdk::action::phases::READ_TIMEOUT;
@@ -27,8 +27,7 @@ pub(super) struct Source {
     pub(super) segments: BTreeSet<String>,
     /// The slot that the local server is set to use, if the primary has it. Left unused, it would retain WAL for ever.
     pub(super) slot: Option<String>,
-    /// Its values of [`LIMITS`].
-    pub(super) limits: Vec<(&'static str, u64)>,
+    pub(super) limits: Limits,
 }
 
 impl Source {
@@ -49,14 +48,8 @@ impl Source {
         );
         let own_timelines =
             session.query_value(&format!("SELECT concat(current_setting('{OWN_TIMELINES}', true))"), deadline).await?;
-        let limits = LIMITS.map(|name| format!("current_setting('{name}')")).join(", ");
-        let limits = session.query_row(&format!("SELECT {limits}"), deadline).await?;
         Ok(Self {
-            limits: LIMITS
-                .into_iter()
-                .zip(limits)
-                .filter_map(|(name, value)| Some((name, value?.parse().ok()?)))
-                .collect(),
+            limits: fetch_limits(&session, deadline).await?,
             own_timelines: own_timelines.split(' ').filter_map(|number| number.parse().ok()).collect(),
             position: session.query_count("SELECT (pg_current_wal_lsn() - '0/0')::text", deadline).await?,
             slot: session.query(&slot, deadline).await?.first.into_iter().flatten().flatten().next(),

@@ -8,6 +8,8 @@ use std::{fs, io};
 use serde::{Deserialize, Serialize};
 
 use crate::postgres::agent::protocol::{FenceState, Job, JobState};
+use crate::postgres::configuration::earlier_release::DoubtfulLines;
+use crate::postgres::configuration::recovery::Limits;
 use crate::sdk::host::private_file;
 use crate::sdk::rejoin::receipt::Receipt;
 use crate::sdk::sync::lock;
@@ -63,6 +65,17 @@ pub(super) struct State {
     pub(super) doubtful_segments: Vec<String>,
     /// Those that the archive has refused, each with that time in Unix seconds.
     pub(super) skipped_segments: BTreeMap<String, i64>,
+    /// The limits of the server that writes the WAL: this one, or its primary.
+    pub(super) limits: Limits,
+    pub(super) doubtful_lines: DoubtfulLines,
+    pub(super) stored_address: Option<StoredAddress>,
+}
+
+/// The `primary_conninfo` that the agent has written.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct StoredAddress {
+    pub(super) peer: String,
+    pub(super) digest: String,
 }
 
 /// The WAL that a peer has yet to archive.

@@ -8,18 +8,19 @@ use super::overrides::Setting;
 use super::server::QUERY_TIMEOUT;
 use super::state::{State, StateFile};
 use crate::postgres::client::Session;
+use crate::postgres::configuration::lines::{self, Line};
 use crate::sdk::failure::Failure;
 
-pub(super) const SETTING: &str = "synchronized_standby_slots";
+pub(super) const SETTING: Line = lines::SYNCHRONIZED_SLOTS;
+const NAME: &str = SETTING.name();
 
 const STREAMING_SLOTS: &str = "SELECT slot_name::text FROM pg_replication_slots JOIN pg_stat_replication ON pid = active_pid \
     WHERE slot_type = 'physical' AND NOT temporary AND state = 'streaming' AND replay_lsn IS NOT NULL ORDER BY 1";
 
 /// Records whether the primary of the local standby uses the setting.
 pub(super) async fn learn(state: &StateFile, primary: &Session) -> Result<(), Failure> {
-    let sql = format!(
-        "SELECT concat(current_setting('{SETTING}', true), current_setting('failoverd.overridden_{SETTING}', true))"
-    );
+    let sql =
+        format!("SELECT concat(current_setting('{NAME}', true), current_setting('failoverd.overridden_{NAME}', true))");
     let is_used = !primary.query_value(&sql, Instant::now() + QUERY_TIMEOUT).await?.is_empty();
     state.update(|state| state.has_synchronized_slots = is_used);
     Ok(())
@@ -29,7 +30,7 @@ pub(super) async fn learn(state: &StateFile, primary: &Session) -> Result<(), Fa
 pub(super) async fn lead(state: &State, session: &Session) -> Result<(), Failure> {
     let Some(setting) = Setting::fetch(session, SETTING).await? else { return Ok(()) };
     if state.was_standby && (state.has_synchronized_slots || !setting.owners_value().is_empty()) {
-        tracing::warn!("{SETTING} is empty until a standby streams through a slot");
+        tracing::warn!("{NAME} is empty until a standby streams through a slot");
         return setting.replace("").await;
     }
     if !setting.is_overridden {

@@ -11,11 +11,11 @@ use super::peers;
 use super::server::{QUERY_TIMEOUT, Server, action_context, to_failure};
 use super::state::StateFile;
 use crate::postgres::agent::protocol::PROBE_MARK;
-use crate::postgres::alter_system;
 use crate::postgres::client::Session;
+use crate::postgres::configuration::{Configuration, alter_system, lines};
 use crate::postgres::quote::quote_literal;
 use crate::postgres::replication::facts::standby::NAME_QUERY;
-use crate::postgres::replication::synchronous::{FENCE_NAME, LEAVING, StandbyNames, mirrored};
+use crate::postgres::replication::synchronous::{FENCE_NAME, StandbyNames, mirrored};
 use crate::sdk::clients::Failure;
 use crate::sdk::sync::lock;
 
@@ -63,7 +63,13 @@ pub(super) async fn restore(
         return Ok(());
     };
     let context = action_context(stored.epoch, QUERY_TIMEOUT);
-    own.set(&context, session, names, context.deadline).await.map_err(to_failure)?;
+    let mut configuration = alter_system::read(session, context.deadline).await?;
+    // What was remembered is older than the owner's change. Our line is about to give way to that.
+    if configuration.hides_change(lines::STANDBY_NAMES) {
+        return Ok(());
+    }
+    own.change(&mut configuration, names);
+    alter_system::save(&context, session, &configuration, context.deadline).await.map_err(to_failure)?;
     session.query("SELECT pg_reload_conf()", context.deadline).await?;
     tracing::info!(names, "commits wait for a standby again");
     Ok(())
@@ -106,9 +112,10 @@ impl<'a> Release<'a> {
         let deadline = context.deadline;
         if is_due != own.is_leaving {
             self.probes.clear();
-            alter_system::set(&context, session, LEAVING, if is_due { "on" } else { "" }, deadline)
-                .await
-                .map_err(to_failure)?;
+            let announce = |configuration: &mut Configuration| {
+                if is_due { configuration.set(lines::LEAVING, "on") } else { configuration.delete(lines::LEAVING) }
+            };
+            alter_system::edit(&context, session, deadline, announce).await.map_err(to_failure)?;
             session.query("SELECT pg_reload_conf()", deadline).await?;
         } else if is_due {
             self.probes.insert(session.query_value(&last_probe_query(), deadline).await?);

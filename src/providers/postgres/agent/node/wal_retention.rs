@@ -9,9 +9,10 @@ use std::time::Instant;
 use super::overrides::Setting;
 use super::server::{QUERY_TIMEOUT, Server};
 use crate::postgres::client::Session;
+use crate::postgres::configuration::lines::{self, Line};
 use crate::sdk::failure::Failure;
 
-pub(super) const SETTING: &str = "wal_keep_size";
+pub(super) const SETTING: Line = lines::WAL_KEEP_SIZE;
 /// The WAL gets at most one part in this many of the free space.
 const DISK_SHARE: u64 = 4;
 const MAX_MEBIBYTES: u64 = 64 << 10;

@@ -2,16 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::postgres::configuration::recovery::LIMITS;
 use model::WallTime;
-
-/// The settings that a standby must not have lower than its primary.
-const LIMITS: [&str; 5] = [
-    "max_connections",
-    "max_prepared_transactions",
-    "max_locks_per_transaction",
-    "max_wal_senders",
-    "max_worker_processes",
-];
 
 /// The values of a row by the names of their columns. A column that is missing reads as null.
 pub(crate) type Row<'a> = &'a dyn Fn(&str) -> Option<&'a str>;
@@ -20,7 +12,7 @@ pub(crate) type Row<'a> = &'a dyn Fn(&str) -> Option<&'a str>;
 ///
 /// `txid_current_snapshot` allocates no transaction ID and also works on a standby. PostgreSQL 12 lacks its newer name.
 pub(super) fn common_columns() -> String {
-    let limits = LIMITS.map(|name| format!("current_setting('{name}') AS {name}")).join(", ");
+    let limits = LIMITS.map(|(line, _)| format!("current_setting('{0}') AS {0}", line.name())).join(", ");
     format!(
         "txid_current_snapshot() AS snapshot, pg_last_wal_receive_lsn() AS received, \
          pg_last_wal_replay_lsn() AS replayed, \
@@ -29,7 +21,7 @@ pub(super) fn common_columns() -> String {
 }
 
 pub(super) fn limits(row: Row<'_>) -> BTreeMap<String, u64> {
-    LIMITS.into_iter().filter_map(|name| Some((name.to_owned(), row(name)?.parse().ok()?))).collect()
+    LIMITS.into_iter().filter_map(|(line, _)| Some((line.name().to_owned(), row(line.name())?.parse().ok()?))).collect()
 }
 
 /// Returns the next transaction ID, and the number of earlier ones that have not finished.
