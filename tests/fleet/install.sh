@@ -60,7 +60,7 @@ long           ruff==0.17.8                  -
 long           mypy==2.5.0                   -
 long           bubblewrap                    bwrap
 long           sqlite3                       sqlite3
-faults,packages  pgbackrest                  pgbackrest
+long           pgbackrest                    pgbackrest
 faults         dbus                          dbus-daemon
 faults         git                           git
 faults         openssh-server                /usr/sbin/sshd                                ssh

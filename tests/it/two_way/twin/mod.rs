@@ -9,6 +9,7 @@
 //! `TWIN_BINARY=PATH` tries another build of `failoverd`, such as an earlier release.
 
 mod mysql;
+mod postgres;
 mod redis;
 
 use std::collections::{BTreeMap, BTreeSet};
