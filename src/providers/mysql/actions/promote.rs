@@ -93,7 +93,11 @@ impl Promote {
             return false;
         }
         let other = self.connect_source(REPLICA_PATIENCE).await;
-        other.is_some_and(|(_, other)| other.channel_from(state).is_some_and(Channel::is_receiver_started))
+        // A MariaDB replica that has restarted too does not know the ID of its source until it has connected.
+        let is_coming = |channel: &Channel| {
+            channel.is_receiver_started() && channel.source_id.as_deref().is_none_or(|id| id == state.id())
+        };
+        other.is_some_and(|(_, other)| other.channel().is_some_and(is_coming))
     }
 }
 
