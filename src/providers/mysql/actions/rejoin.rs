@@ -25,6 +25,7 @@ use crate::sdk::action::progress;
 use crate::sdk::action::stranded::StrandedWrites;
 use crate::sdk::clients::Clients;
 use crate::sdk::failure::{Failure, FailureKind, one_line};
+use crate::sdk::readiness::NOT_PROVED;
 use crate::sdk::readiness::database::{Question, ask};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::rejoin::receipt::{self, Proof};
@@ -141,7 +142,10 @@ impl Rejoin {
             return Ok(None);
         }
         let link = Link::new(&self.params.replication, &pair.source, &pair.own).await?;
-        password::outdated(&mut pair.server, &pair.own, &link).await
+        Ok(match password::compare(&mut pair.server, &pair.own, &link).await? {
+            password::Stored::Outdated(stored) => Some(stored),
+            password::Stored::Current | password::Stored::Unreadable(_) => None,
+        })
     }
 
     /// Stops all writes on the server, those from another source included.
@@ -266,13 +270,23 @@ async fn check_stored(pair: &mut Pair, link: Option<&Link>) -> Result<Vec<Findin
     let (mut findings, servers_own) = (Vec::new(), pair.server.address.password.clone());
     for (session, state) in [(&mut pair.server, &pair.own), (&mut pair.source, &pair.primary)] {
         let subject = format!("settings of {}:{}", session.address.host, session.address.port);
-        if let Some(link) = link
-            && let Some(stored) = password::outdated(session, state, link).await?
-            && servers_own != Some(stored)
-        {
-            let problem = "it has stored another replication password than the configuration has, and would fail at its \
-                           next login; run `failoverd reprotect SERVICE --region REGION` for its region";
-            findings.push(Finding::not_ready(&subject, Aspect::Permitted, problem));
+        let stored = match link {
+            Some(link) => password::compare(session, state, link).await?,
+            None => password::Stored::Current,
+        };
+        match stored {
+            password::Stored::Outdated(stored) if servers_own.as_ref() != Some(&stored) => {
+                let problem = "it has stored another replication password than the configuration has, and would fail at \
+                               its next login; run `failoverd reprotect SERVICE --region REGION` for its region";
+                findings.push(Finding::not_ready(&subject, Aspect::Permitted, problem));
+            }
+            password::Stored::Unreadable(reason) => {
+                let remark = format!(
+                    "its stored replication password cannot be read ({reason}), so change it there yourself after a rotation"
+                );
+                findings.push(Finding::ready(&subject, Aspect::Permitted).with(NOT_PROVED, remark));
+            }
+            password::Stored::Outdated(_) | password::Stored::Current => {}
         }
         let leftovers = variables::leftovers(session, state).await?;
         if !leftovers.is_empty() {

@@ -14,8 +14,16 @@ use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const LOGIN_PATIENCE: Duration = Duration::from_secs(20);
 
-/// Returns the stored password, or `None` if the server does not show it to this user.
-async fn stored(replica: &mut Session, state: &State) -> Result<Option<String>, ClientError> {
+/// What is known of the password that a replica has stored.
+pub(crate) enum Stored {
+    /// It is the configured one, or none of ours.
+    Current,
+    Outdated(String),
+    /// The server does not show it, for this reason.
+    Unreadable(String),
+}
+
+async fn read(replica: &mut Session, state: &State) -> Result<String, ClientError> {
     let rows = match state.flavor {
         Flavor::Mysql => replica.query("SELECT User_password FROM mysql.slave_master_info").await,
         Flavor::Mariadb => {
@@ -33,24 +41,20 @@ async fn stored(replica: &mut Session, state: &State) -> Result<Option<String>, 
             reader.query_all(&load).await.map(|mut tables| tables.pop().unwrap_or_default())
         }
     };
-    match rows {
-        Err(error @ ClientError::Server { .. }) => {
-            tracing::debug!("the replication password of {} cannot be read: {error}", replica.address.host);
-            Ok(None)
-        }
-        rows => Ok(rows?.first().map(|row| row.first().to_owned())),
-    }
+    Ok(rows?.first().map(|row| row.first().to_owned()).unwrap_or_default())
 }
 
-/// Returns the stored password of a replica that uses the account of `link` with another one than `link` has.
-pub(crate) async fn outdated(replica: &mut Session, state: &State, link: &Link) -> Result<Option<String>, Failure> {
-    if state.channel().is_none_or(|channel| channel.status.text("source_user") != link.address.user) {
-        return Ok(None);
-    }
-    // Without a stored one, the owner passes it to `START REPLICA`, or the account needs none.
-    let is_outdated =
-        |stored: &String| !stored.is_empty() && link.address.password.as_ref().is_some_and(|own| own != stored);
-    Ok(stored(replica, state).await?.filter(is_outdated))
+/// Compares the stored password of a replica that uses the account of `link` with the one that `link` has.
+pub(crate) async fn compare(replica: &mut Session, state: &State, link: &Link) -> Result<Stored, Failure> {
+    let is_ours = state.channel().is_some_and(|channel| channel.status.text("source_user") == link.address.user);
+    let Some(own) = link.address.password.as_ref().filter(|_| is_ours) else { return Ok(Stored::Current) };
+    Ok(match read(replica, state).await {
+        Err(error @ ClientError::Server { .. }) => Stored::Unreadable(error.to_string()),
+        Err(error) => return Err(error.into()),
+        // Without a stored one, the owner passes it to `START REPLICA`, or the account needs none.
+        Ok(stored) if stored.is_empty() || stored == *own => Stored::Current,
+        Ok(stored) => Stored::Outdated(stored),
+    })
 }
 
 fn change_statement(flavor: Flavor, password: &str) -> String {

@@ -85,7 +85,7 @@ pub(super) struct Inserts<'a> {
 impl<'a> Inserts<'a> {
     /// `default_zone` is the source's `time_zone`.
     pub(super) fn new(table: &'a Table, default_zone: &str) -> Self {
-        let staging = table.depends_on_time_zone().then(|| Staging::new(table, default_zone));
+        let staging = (!table.zone_dependent().is_empty()).then(|| Staging::new(table, default_zone));
         let (name, columns) = match &staging {
             Some(staging) => (staging.name.clone(), staging.columns.clone()),
             None => (table.quoted(), table.stored().map(|column| column.name.clone()).collect()),

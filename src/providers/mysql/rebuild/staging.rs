@@ -38,12 +38,16 @@ impl Staging {
     pub(super) fn new(table: &Table, default_zone: &str) -> Self {
         let (real, name) = (table.quoted(), format!("{}.failoverd_staging", quote_identifier(&table.schema)));
         let (mut columns, mut selected, mut plain, mut matches) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        // Only these are there twice. A long text would exceed the size of a row.
+        let dependent = table.zone_dependent();
         for (index, column) in table.stored().enumerate() {
-            let alias = if column.generated.is_some() {
+            let alias = if dependent.contains(&column.name.as_str()) {
                 matches.push(format!("CAST({} AS BINARY) <=> CAST(failoverd_stored_{index} AS BINARY)", column.name));
                 format!("failoverd_stored_{index}")
             } else {
-                plain.push(column.name.as_str());
+                if column.generated.is_none() {
+                    plain.push(column.name.as_str());
+                }
                 column.name.clone()
             };
             selected.push(format!("{} AS {alias}", column.name));
@@ -51,7 +55,9 @@ impl Staging {
         }
         let mut computed = Vec::new();
         for column in &table.columns {
-            if let Some(generated) = &column.generated {
+            if let Some(generated) = &column.generated
+                && (!generated.is_stored || dependent.contains(&column.name.as_str()))
+            {
                 computed
                     .push(format!("ADD {} {} AS ({}) VIRTUAL", column.name, generated.sql_type, generated.expression));
             }

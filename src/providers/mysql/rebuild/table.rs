@@ -64,6 +64,15 @@ impl Column {
     }
 }
 
+const ZONE_FUNCTIONS: [&str; 2] = ["unix_timestamp(", "from_unixtime("];
+
+/// True if an expression has the name of a column, with its quotes or without.
+fn has_name(expression: &str, quoted: &str) -> bool {
+    let (expression, quoted) = (expression.to_lowercase(), quoted.to_lowercase());
+    let mut words = expression.split(|c: char| !(c.is_alphanumeric() || c == '_' || c == '$'));
+    expression.contains(&quoted) || words.any(|word| word == quoted.trim_matches('`'))
+}
+
 /// A table, and its columns in their order.
 #[derive(Debug)]
 pub(super) struct Table {
@@ -86,11 +95,19 @@ impl Table {
         self.columns.iter().filter(|column| column.generated.as_ref().is_none_or(|generated| generated.is_stored))
     }
 
-    /// True if a generated column may have another value when its row is written in another time zone.
-    pub(super) fn depends_on_time_zone(&self) -> bool {
-        let has_timestamp = self.columns.iter().any(|column| column.is_timestamp);
-        let mut generated = self.columns.iter().filter_map(|column| column.generated.as_ref());
-        generated.any(|generated| has_timestamp || generated.expression.contains("unix_timestamp("))
+    /// Returns the names of the generated columns that may have another value when their row is written in another time
+    /// zone. An expression can name only the generated columns before it.
+    pub(super) fn zone_dependent(&self) -> Vec<&str> {
+        let mut dependent: Vec<&str> = Vec::new();
+        for column in &self.columns {
+            let Some(Generated { expression, .. }) = &column.generated else { continue };
+            let timestamps = self.columns.iter().filter(|other| other.is_timestamp).map(|other| other.name.as_str());
+            let uses_one = timestamps.chain(dependent.iter().copied()).any(|name| has_name(expression, name));
+            if uses_one || column.is_timestamp || ZONE_FUNCTIONS.iter().any(|function| expression.contains(function)) {
+                dependent.push(&column.name);
+            }
+        }
+        dependent
     }
 
     /// Returns the query for all rows. Its session must send them unconverted, and times in UTC.
