@@ -73,7 +73,10 @@ async fn write_commands_are_applied_and_observed() -> Result<()> {
             "{args:?} was sent without a permit"
         );
         step.run().await?;
-        assert_eq!(redis_cli(&server, &check_args)?, expected, "{args:?}");
+        let answer = redis_cli(&server, &check_args)?;
+        // A time to live runs down meanwhile.
+        let has_run_down = args[0] == "EXPIRE" && answer.parse().is_ok_and(|left: u32| (500..600).contains(&left));
+        assert!(answer == expected || has_run_down, "{args:?}: {answer}");
         expect_done(step.observe().await)?;
         assert_eq!(step.permits.request_count(), 1);
     }
