@@ -225,7 +225,10 @@ impl TryAction for Promote {
         let names = self.names_to_set(&state);
         let needs_reload = state.held.is_some() || names.is_some();
         if let Some(held) = state.held {
-            let sql = format!("SELECT concat_ws(' ', current_setting('{OWN_TIMELINES}', true), {} + 1)", held.timeline);
+            let sql = format!(
+                "SELECT concat_ws(' ', nullif(ltrim(current_setting('{OWN_TIMELINES}', true)), ''), {} + 1)",
+                held.timeline
+            );
             configuration.set(lines::OWN_TIMELINES, &session.query_value(&sql, deadline).await?);
         }
         match names {

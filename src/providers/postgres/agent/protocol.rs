@@ -59,7 +59,7 @@ pub struct Checks {
     pub(crate) bypassed_unit: Option<String>,
     /// The segments of a former primary that the archive has refused.
     pub(crate) skipped_segments: Vec<String>,
-    /// Describes the owner's settings that a line of an earlier release may hide.
+    /// Describes the settings that a line of an earlier release may hide, and copied ones that are no longer included.
     pub(crate) hidden_settings: Vec<String>,
 }
 

@@ -261,7 +261,7 @@ pub(crate) fn stored_login(text: &str) -> Option<(String, String)> {
     };
     Some((
         parameter("user").unwrap_or_else(|| decode(url.username())),
-        parameter("password").or(url.password().map(decode))?,
+        parameter("password").or(url.password().map(decode)).filter(|password| !password.is_empty())?,
     ))
 }
 

@@ -9,9 +9,14 @@ use super::lines;
 /// The lines that an earlier release or the owner may have written: the digests of their values, by name.
 pub(crate) type DoubtfulLines = BTreeMap<String, String>;
 
+/// A rejoin has emptied the list of timelines, and each later entry was added after a space.
+fn was_rejoined(configuration: &Configuration) -> bool {
+    configuration.altered(lines::OWN_TIMELINES).is_some_and(|list| list.is_empty() || list.starts_with(' '))
+}
+
 /// Removes the lines that have no effect, and would only hide a later change.
 pub(super) fn remove_empty_lines(configuration: &mut Configuration, is_standby: bool) {
-    let is_rejoined = configuration.altered(lines::OWN_TIMELINES) == Some("");
+    let is_rejoined = was_rejoined(configuration);
     let has_held = configuration.altered(lines::HELD) == Some("off");
     let has_suspended = configuration.altered(lines::SUSPENDED_NAMES) == Some("");
     let repeated = [
@@ -25,6 +30,9 @@ pub(super) fn remove_empty_lines(configuration: &mut Configuration, is_standby: 
             configuration.delete(line);
         }
     }
+    if let Some(list) = configuration.altered(lines::OWN_TIMELINES).map(|list| list.trim_start().to_owned()) {
+        configuration.set(lines::OWN_TIMELINES, &list);
+    }
     for (line, ended) in
         [(lines::HELD, "off"), (lines::LEAVING, ""), (lines::SUSPENDED_NAMES, ""), (lines::OWN_TIMELINES, "")]
     {
@@ -37,7 +45,7 @@ pub(super) fn remove_empty_lines(configuration: &mut Configuration, is_standby: 
 /// Returns the lines that cannot be told from the owner's, as long as the marks of an earlier release show that it has
 /// written any. `may_be_copied` selects the settings that a first standby has got from its primary.
 pub(crate) fn doubtful_lines(configuration: &Configuration, may_be_copied: impl Fn(&Entry) -> bool) -> DoubtfulLines {
-    let is_rejoined = configuration.altered(lines::OWN_TIMELINES) == Some("");
+    let is_rejoined = was_rejoined(configuration);
     let has_restored_names =
         configuration.altered(lines::HELD) == Some("off") || configuration.altered(lines::SUSPENDED_NAMES) == Some("");
     let is_doubtful = |entry: &&Entry| {

@@ -30,6 +30,10 @@ impl Sources {
         self.0.iter().any(|(path, then)| stamp(path) != *then)
     }
 
+    pub(crate) fn has(&self, file: &Path) -> bool {
+        self.0.iter().any(|(path, _)| path == file)
+    }
+
     fn add(&mut self, path: &Path) -> io::Result<()> {
         self.0.push((path.to_owned(), stamp(path)));
         if self.0.len() > MAX_FILES { Err(io::Error::other("too many included files")) } else { Ok(()) }

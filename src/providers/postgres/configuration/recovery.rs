@@ -87,13 +87,18 @@ pub(crate) fn follow_nobody(configuration: &mut Configuration) {
     }
 }
 
-/// Holds back each limit that the owner has lowered since the primary started. It would not start again after a crash.
+/// Spells a number as no person does. If the owner sets the same one with `ALTER SYSTEM`, the line is then no longer ours.
+pub(crate) fn spell_limit(value: u64) -> String {
+    format!("+{value}")
+}
+
+/// Holds back each limit that the owner has lowered below what the WAL needs. The server would not start with it.
 pub(super) fn hold_limits(configuration: &mut Configuration, limits: &Limits) {
     for (line, default) in LIMITS {
         if configuration.is_complete()
             && let Some(needed) = shortfall(configuration.value(line), line, default, limits)
         {
-            configuration.hold_back(line, &needed.to_string());
+            configuration.hold_back(line, &spell_limit(needed));
         }
     }
 }

@@ -120,18 +120,29 @@ fn limit_stays_for_as_long_as_a_recovery_needs_it() {
     let needs = |connections| Limits::from([("max_connections".to_owned(), connections)]);
     let server = Server::new("max_connections = 50", "");
     server.tidy(NextStart::HeldPrimary, &needs(200));
-    assert_eq!(server.value(lines::MAX_CONNECTIONS).as_deref(), Some("200"));
+    assert_eq!(server.value(lines::MAX_CONNECTIONS).as_deref(), Some("+200"));
     assert!(recovery::lowers_limit(&server.edit(|_| {}), &needs(200)));
     server.tidy(NextStart::ReadOnlyPrimary, &needs(200));
     assert_eq!(server.auto(), "");
 
-    server.edit(|configuration| configuration.replace(lines::MAX_CONNECTIONS, "200"));
+    server.edit(|configuration| configuration.replace(lines::MAX_CONNECTIONS, "+200"));
     assert!(!recovery::lowers_limit(&server.edit(|_| {}), &needs(200)), "it was raised for a rejoin");
     server.write("postgresql.conf", "max_connections = 150");
     server.tidy(NextStart::Standby, &needs(200));
-    assert_eq!(server.value(lines::MAX_CONNECTIONS).as_deref(), Some("200"));
+    assert_eq!(server.value(lines::MAX_CONNECTIONS).as_deref(), Some("+200"));
     server.tidy(NextStart::Standby, &needs(150));
     assert_eq!(server.auto(), "");
+}
+
+#[test]
+fn limit_that_the_owner_sets_back_stays_set_back() {
+    let (server, needed) =
+        (Server::new("", "max_connections = '20'\n"), Limits::from([("max_connections".to_owned(), 100)]));
+    server.tidy(NextStart::Standby, &needed);
+    assert_eq!(server.value(lines::MAX_CONNECTIONS).as_deref(), Some("+100"));
+    server.write(AUTO_CONF, &server.auto().replace("max_connections = '+100'", "max_connections = '100'"));
+    server.tidy(NextStart::Primary, &needed);
+    assert_eq!(server.auto(), "max_connections = '100'\n");
 }
 
 #[test]

@@ -48,7 +48,7 @@ pub(crate) fn tidy(configuration: &mut Configuration, next_start: NextStart, lim
             NextStart::Standby | NextStart::HeldPrimary | NextStart::ReadOnlyPrimary => {}
         }
     }
-    if next_start == NextStart::HeldPrimary {
+    if matches!(next_start, NextStart::HeldPrimary | NextStart::Standby) {
         recovery::hold_limits(configuration, limits);
     }
 }

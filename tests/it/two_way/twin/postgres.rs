@@ -264,6 +264,11 @@ impl PostgresServers {
                 sql(&self.machines[active], "CHECKPOINT").await?;
                 self.wait_for_standby(active).await?;
                 sql(&self.machines[index], "CHECKPOINT").await?;
+                // The agent holds a lower limit back until it has seen that the primary has it too.
+                let settings = self.machines[index].server.data_dir().join("postgresql.auto.conf");
+                let is_free =
+                    async || (!fs::read_to_string(&settings)?.contains(r#":"changed""#)).then_some(()).context("held");
+                eventually(SETTLING_TIME, "the standby's limits", is_free).await?;
             }
             self.interrupt_one(index, how).await?;
             if is_primary {

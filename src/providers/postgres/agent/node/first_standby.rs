@@ -211,6 +211,21 @@ fn write_settings(main_file: &Path, copied: &[Copied<'_>], owner: Owner) -> io::
     private_file::replace(main_file, &main.concat())
 }
 
+/// Returns a problem if `postgresql.conf` has lost the line that includes the copied settings, as to a template.
+pub(super) fn check_inclusion(server: &Server) -> Option<String> {
+    let main_file = server.files().main_file();
+    let inherited = main_file.with_file_name(INHERITED_FILE);
+    let has_settings = fs::read_to_string(&inherited).ok()?.lines().any(|line| parse_line(line).is_some());
+    let (configuration, sources) = server.files().read().ok()?;
+    (has_settings && configuration.is_complete() && !sources.has(&inherited)).then(|| {
+        format!(
+            "postgresql.conf no longer includes the settings that were copied from the primary: move them from {} into \
+             your own files, and delete it",
+            inherited.display()
+        )
+    })
+}
+
 /// Returns the bytes of memory that the machine has, or its container if that has fewer.
 fn memory_size() -> Option<u64> {
     let info = fs::read_to_string("/proc/meminfo").ok()?;

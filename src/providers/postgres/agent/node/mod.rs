@@ -131,7 +131,8 @@ impl Node {
     /// Tries what a rejoin needs, without changing anything.
     pub async fn checks(&self) -> Checks {
         let (receipt, skipped_segments) = (self.state.get().receipt, archive::skipped(&self.state));
-        let hidden_settings = own_lines::hidden_by_earlier_release(&self.server, &self.state);
+        let mut hidden_settings = own_lines::hidden_by_earlier_release(&self.server, &self.state);
+        hidden_settings.extend(first_standby::check_inclusion(&self.server));
         Checks { receipt, skipped_segments, hidden_settings, ..checks::run(&self.server).await }
     }
 

@@ -262,7 +262,7 @@ impl<'a> Monitor<'a> {
             // The restart after the crash of a backend does not read the settings again.
             let context = action_context(0, QUERY_TIMEOUT);
             alter_system::edit(&context, session, deadline, recovery::follow_nobody).await.map_err(to_failure)?;
-            session.query("SELECT pg_reload_conf()", deadline).await?;
+            session.query("SELECT pg_reload_conf() WHERE current_setting('primary_conninfo') <> ''", deadline).await?;
             self.server.guard()?;
             tracing::info!("a standby streams from this primary, which from now on restarts read-only");
         }

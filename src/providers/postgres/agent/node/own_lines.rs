@@ -21,6 +21,15 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The daemon writes a line and its record with two statements. A file that has changed within this time may have only one.
 const SETTLING_TIME: Duration = Duration::from_secs(1);
 
+const RELOADED: [lines::Line; 6] = [
+    lines::STANDBY_NAMES,
+    lines::SOURCE,
+    lines::SLOT,
+    lines::WAL_KEEP_SIZE,
+    lines::RESTORE_COMMAND,
+    lines::SYNCHRONIZED_SLOTS,
+];
+
 #[derive(Deserialize)]
 struct LoadedSetting {
     name: String,
@@ -58,13 +67,15 @@ impl<'a> OwnLines<'a> {
         self.checked_at = Some(Instant::now());
         let context = action_context(0, QUERY_TIMEOUT);
         let mut configuration = alter_system::read(session, context.deadline).await?;
+        let before = reloaded_values(&configuration);
         tidy(self.server, self.state, &mut configuration, is_primary);
         if !configuration.has_edits() {
             return Ok(());
         }
         alter_system::save(&context, session, &configuration, context.deadline).await.map_err(to_failure)?;
         log_edits(&configuration);
-        if !has_unloaded_edits(session, context.deadline).await? {
+        // A reload also puts into effect whatever the owner has prepared. So it takes a value that has changed.
+        if reloaded_values(&configuration) != before && !has_unloaded_edits(session, context.deadline).await? {
             session.query("SELECT pg_reload_conf()", context.deadline).await?;
         }
         Ok(())
@@ -110,6 +121,16 @@ impl<'a> OwnLines<'a> {
         tracing::warn!("the server could not recover from a crash with its former settings, and is restarted");
         self.server.restart_held().await
     }
+}
+
+/// Returns the values that a reload changes. Limits and recovery targets count only at a start.
+fn reloaded_values(configuration: &Configuration) -> Vec<String> {
+    let value = |line| configuration.value(line).unwrap_or_default().to_owned();
+    let mut values: Vec<String> = RELOADED.into_iter().map(value).collect();
+    if value(lines::STANDBY_NAMES).is_empty() {
+        values.push(value(lines::SUSPENDED_NAMES));
+    }
+    values
 }
 
 /// Records the limits of the server that writes the WAL.
@@ -168,7 +189,12 @@ pub(super) fn log_edits(configuration: &Configuration) {
 async fn has_unloaded_edits(session: &Session, deadline: Instant) -> Result<bool, Failure> {
     let sql = "SELECT ceil(extract(epoch FROM pg_conf_load_time()) * 1000)::bigint::text";
     let loaded = UNIX_EPOCH + Duration::from_millis(session.query_count(sql, deadline).await?);
-    let files = session.query_column("SELECT DISTINCT concat(sourcefile) FROM pg_file_settings", deadline).await?;
+    let files = session
+        .query_column(
+            "SELECT concat(sourcefile) FROM pg_file_settings UNION SELECT current_setting('hba_file')",
+            deadline,
+        )
+        .await?;
     let owners = files.iter().filter(|file| !file.ends_with(AUTO_CONF));
     let newest: Option<SystemTime> = owners.filter_map(|file| fs::metadata(file).ok()?.modified().ok()).max();
     Ok(newest > Some(loaded))

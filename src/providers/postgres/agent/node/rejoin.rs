@@ -463,7 +463,7 @@ impl Rejoin<'_> {
             let Some(needed) = source.limits.get(name) else { continue };
             let own = self.server.setting(name).await.and_then(|value| value.parse::<u64>().ok());
             if let Some(own) = own.filter(|own| own < needed) {
-                self.server.edit(|configuration| configuration.replace(line, &needed.to_string()))?;
+                self.server.edit(|configuration| configuration.replace(line, &recovery::spell_limit(*needed)))?;
                 lock(&self.notes)
                     .push(format!("Its {name} was raised from {own} to the primary's {needed}, in {AUTO_CONF}"));
             }

@@ -44,14 +44,18 @@ impl Source {
         let name = text.split_once("application_name=").and_then(|(_, rest)| rest.split(['&', ' ', '\n']).next());
         Ok(Self {
             address: with_parameters(base, &parameters),
-            password,
+            password: password.filter(|password| !password.is_empty()),
             name: name.map(|name| percent_decode_str(name.trim_matches('\'')).decode_utf8_lossy().into_owned()),
         })
     }
 
     fn conninfo(&self, server: &Server) -> String {
         let name = self.name.iter().map(|name| format!("application_name={}", encode(name.as_bytes())));
-        let parameters: Vec<String> = name.chain(self.password.as_ref().map(|_| password_parameter(server))).collect();
+        let mut parameters: Vec<String> = name.collect();
+        if self.password.is_some() {
+            // Without the empty password, a `PGPASSWORD` in the server's environment would outrank the file.
+            parameters.extend(["password=".to_owned(), password_parameter(server)]);
+        }
         with_parameters(&self.address, &parameters.iter().map(String::as_str).collect::<Vec<_>>())
     }
 

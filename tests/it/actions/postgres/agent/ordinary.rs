@@ -225,5 +225,14 @@ async fn first_standby_gets_the_settings_and_logins_that_its_owner_has_not_set()
     assert_eq!(empty.server.value(admitted).await?, "invoicer");
     let told = format!("{evidence} {outputs:?}");
     ensure!(told.contains("needs them: archive_command") && told.contains("host all monitor"), "{told}");
+
+    let own_file = empty.path("config/postgresql.conf");
+    let edited = fs::read_to_string(&own_file)?.replace("#random_page_cost = 4.0", "random_page_cost = 2");
+    fs::write(&own_file, &edited)?;
+    empty.server.sql("SELECT pg_reload_conf()").await?;
+    let is_owners = async || (empty.server.value("SHOW random_page_cost").await? == "2").then_some(()).context("ours");
+    eventually(WAIT_TIMEOUT, "the owner's later line to win", is_owners).await?;
+    fs::write(&own_file, edited.split_once('\n').context("a first line")?.1)?;
+    ensure!(rejoin.not_ready_reasons().await.contains("no longer includes the settings"));
     Ok(())
 }

@@ -48,9 +48,11 @@ async fn stop_held(fixture: &mut Fixture) -> Result<()> {
 #[tokio::test]
 async fn restart_puts_the_owners_changes_into_effect_and_leaves_no_line() -> Result<()> {
     let mut fixture = Fixture::start().await?;
+    fixture.east.server.sql("ALTER SYSTEM SET work_mem = '77MB'").await?;
     configure(&fixture.east, "max_connections = 30")?;
     // Until then, a crash would leave a server that cannot start.
-    wait_for_line(&fixture.east, "max_connections = '50'", true).await?;
+    wait_for_line(&fixture.east, "max_connections = '+50'", true).await?;
+    assert_eq!(fixture.east.server.value("SHOW work_mem").await?, "4MB", "a reload is the owner's to ask for");
     stop_held(&mut fixture).await?;
     configure(&fixture.east, "synchronous_standby_names = '*'")?;
     fixture.east.server.restart().await?;
@@ -216,7 +218,9 @@ async fn standby_is_probed_and_promoted_whatever_its_clients_get() -> Result<()>
     let action = |kind, params| ActionUnderTest::new(kind, params, &Arc::new(clients()));
     action("postgres.promote", json!({ "url": standby.url(), "synchronous_standby_names": "" })).run().await?;
     let record = "CREATE TABLE seen AS SELECT current_setting('transaction_isolation') AS isolation";
-    action("postgres.sql", json!({ "url": standby.url(), "statement": record, "read_only": false })).run().await?;
+    expect_accepted(
+        action("postgres.sql", json!({ "url": standby.url(), "statement": record, "read_only": false })).apply().await,
+    )?;
     assert_eq!(query(&standby.url(), "TABLE seen").await?, [[Some("serializable".to_owned())]]);
     Ok(())
 }
