@@ -60,6 +60,21 @@ pub(crate) fn doubtful_lines(configuration: &Configuration, may_be_copied: impl 
     configuration.entries.iter().filter(is_doubtful).map(|entry| (entry.name.clone(), digest(&entry.value))).collect()
 }
 
+/// For a server that this release sees for the first time. Each move of an earlier one has left its epoch, and may have left
+/// `synchronous_standby_names` without any other mark. That line is removed if it has no effect, and returned otherwise.
+pub(crate) fn examine(configuration: &mut Configuration) -> DoubtfulLines {
+    let line = lines::STANDBY_NAMES;
+    let has_moved = configuration.entries.iter().any(|entry| entry.name.starts_with(lines::EPOCH.name()));
+    super::standby_names::recognize(configuration);
+    let names = configuration.altered(line).filter(|_| has_moved && !configuration.is_ours(line)).map(str::to_owned);
+    let Some(names) = names else { return DoubtfulLines::new() };
+    if configuration.is_complete() && names == configuration.hidden(line).unwrap_or_default() {
+        configuration.delete(line);
+        return DoubtfulLines::new();
+    }
+    DoubtfulLines::from([(line.name().to_owned(), digest(&names))])
+}
+
 /// Returns the owner's lines that a doubtful one, still unchanged, keeps from taking effect.
 pub(crate) fn hidden_by<'a>(configuration: &'a Configuration, doubtful: &DoubtfulLines) -> Vec<&'a Entry> {
     let hidden = |(name, value): (&String, &String)| {

@@ -155,6 +155,13 @@ fn what_an_earlier_release_has_left_is_removed_or_named() {
     assert_eq!(server.auto(), "work_mem = '9MB'\n");
     assert_eq!(earlier_release::hidden_by(&server.edit(|_| {}), &doubtful)[0].name, "work_mem");
 
+    let moved = "failoverd.epoch_2 = 'agent'\nsynchronous_standby_names = ''\n";
+    for (main, is_named) in [("", false), ("synchronous_standby_names = '*'", true)] {
+        let server = Server::new(main, moved);
+        server.edit(|configuration| assert_eq!(!earlier_release::examine(configuration).is_empty(), is_named));
+        assert_eq!(server.auto() == moved, is_named);
+    }
+
     let fenced = "failoverd.suspended_standby_names = 'a'\nsynchronous_standby_names = 'failoverd_fence'\n";
     for main in ["synchronous_standby_names = a", ""] {
         let server = Server::new(main, fenced);

@@ -71,6 +71,7 @@ impl Node {
         let last_heartbeat = Mutex::new(Instant::now());
         let server = Server::new(settings, state.get().limits);
         server.release_wal();
+        own_lines::examine(&server, &state);
         Ok(Arc::new(Self {
             server,
             is_restarting: AtomicBool::new(false),

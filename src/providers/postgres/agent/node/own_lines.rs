@@ -178,6 +178,22 @@ pub(super) fn tidy(server: &Server, state: &StateFile, configuration: &mut Confi
     }
 }
 
+/// Looks once for what an earlier release has left.
+pub(super) fn examine(server: &Server, state: &StateFile) {
+    if state.get().has_examined_lines {
+        return;
+    }
+    let mut doubtful = earlier_release::DoubtfulLines::new();
+    match server.edit(|configuration| doubtful = earlier_release::examine(configuration)) {
+        Ok(configuration) => log_edits(&configuration),
+        Err(failure) => return tracing::warn!("the lines of an earlier release stay: {failure}"),
+    }
+    state.update(|state| {
+        state.doubtful_lines.extend(doubtful);
+        state.has_examined_lines = true;
+    });
+}
+
 pub(super) fn log_edits(configuration: &Configuration) {
     let names = configuration.edited_names();
     if !names.is_empty() {

@@ -67,6 +67,8 @@ pub(super) struct State {
     pub(super) skipped_segments: BTreeMap<String, i64>,
     /// The limits of the server that writes the WAL: this one, or its primary.
     pub(super) limits: Limits,
+    /// False until this release has looked for the lines of an earlier one.
+    pub(super) has_examined_lines: bool,
     pub(super) doubtful_lines: DoubtfulLines,
     pub(super) stored_address: Option<StoredAddress>,
 }
