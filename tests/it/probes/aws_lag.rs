@@ -131,9 +131,9 @@ async fn postgres_probe_reads_the_lag_of_an_aurora_secondary() -> Result<()> {
             "CREATE TABLE lags AS SELECT -1 AS rpo_lag_in_msec, 'epoch'::timestamptz AS last_lag_calculation_time
            UNION ALL SELECT 400000, now() - interval '100s';
          CREATE FUNCTION aurora_global_db_status() RETURNS SETOF lags AS 'TABLE lags' LANGUAGE sql;
+         ALTER FUNCTION pg_last_wal_receive_lsn RENAME TO replaced;
          CREATE FUNCTION public.pg_last_wal_receive_lsn() RETURNS pg_lsn LANGUAGE plpgsql
-           AS 'BEGIN RAISE feature_not_supported; END';
-         ALTER ROLE ALL SET search_path = public, pg_catalog",
+           AS 'BEGIN RAISE feature_not_supported; END'",
         )
         .await?;
     let standby = primary.standby(StandbyOptions::default()).await?;
