@@ -276,10 +276,11 @@ impl SetRecord {
         mut fields: Value,
         deadline: Instant,
     ) -> ActionResult<Applied> {
+        // The API's schema requires the name in an edit too.
+        fields["name"] = json!(self.name);
         if fields["type"].as_str() == record.record_type.as_deref() {
             return self.send_change(context, Method::PATCH, Some(&record.id), Some(fields), deadline).await;
         }
-        fields["name"] = json!(self.name);
         if let Some(tags) = record.tags.as_ref().filter(|tags| !tags.is_empty()) {
             fields["tags"] = json!(tags);
         }

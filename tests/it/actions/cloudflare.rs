@@ -123,7 +123,9 @@ fn apply_change(
     id: &str,
     change: Value,
 ) -> Result<Value, (StatusCode, Json<Value>)> {
-    if change["proxied"] == true && change["ttl"] != 1 {
+    // `RecordCreateParams` and `RecordEditParams` in Cloudflare's TypeScript SDK require these.
+    let is_incomplete = method != "DELETE" && ["name", "ttl", "type"].iter().any(|key| change[key].is_null());
+    if is_incomplete || (change["proxied"] == true && change["ttl"] != 1) {
         return Err(error_response(400, 1004, "DNS Validation Error"));
     }
     let index = records.iter().position(|record| record["id"] == id);

@@ -11,6 +11,9 @@ use crate::sdk::part::{Change, Part, PartStep, Site, Stage, action_table, check_
 
 /// One endpoint group for each region. The traffic dial of the active region is opened, and then the others are
 /// closed, as by `globalaccelerator.set_dial`.
+///
+/// A closed dial fences nothing. While the active region is unhealthy, Global Accelerator sends clients to a healthy
+/// standby all the same, before any failover.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GlobalacceleratorPart {

@@ -26,7 +26,8 @@ pub(super) const API_REGION: &str = "us-west-2";
 /// <https://docs.aws.amazon.com/global-accelerator/latest/dg/about-endpoint-groups-traffic-dial.html>
 ///
 /// Not guaranteed: that open connections move, or that another group is healthy. The dial applies to new connections
-/// only. This is not a fence.
+/// only. This is not a fence: while no other group is healthy, Global Accelerator ignores a dial of 0.
+/// <https://docs.aws.amazon.com/global-accelerator/latest/dg/about-endpoints-endpoint-weights.unhealthy-endpoints.html>
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GlobalacceleratorSetDial {

@@ -22,9 +22,11 @@ pub const PROBE_SHARE: u32 = 6;
 /// The default interval of a cloud API's probes. Their share can be saved up for this long.
 #[doc(hidden)]
 pub const ROUTINE_INTERVAL: Duration = Duration::from_secs(10);
-/// Cloudflare counts 1,200 calls in five minutes, so a failover may make many at once.
+/// Cloudflare blocks all of a user's calls for five minutes once there were more than 1,200 within that time. This stays
+/// a little below.
 /// <https://developers.cloudflare.com/fundamentals/api/reference/limits/>
-const CLOUDFLARE_BURST: u32 = 900;
+const CLOUDFLARE_CALLS: u32 = 1160;
+const CLOUDFLARE_WINDOW: Duration = Duration::from_mins(5);
 
 /// An API that counts its calls by itself.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -63,7 +65,7 @@ impl LimitedApi {
             "route53" => limits.route53.unwrap_or(4),
             "sns" => limits.sns.unwrap_or(10),
             "kubernetes" => limits.kubernetes.unwrap_or(20),
-            "cloudflare" => 4,
+            "cloudflare" => 2,
             _ => limits.aws.unwrap_or(10),
         };
         rate.max(1)
@@ -94,7 +96,10 @@ impl Budget {
         Self {
             service: api.service.clone(),
             rate,
-            calls: limiter(period, if api.service() == "cloudflare" { CLOUDFLARE_BURST } else { rate }),
+            calls: limiter(
+                period,
+                if api.service() == "cloudflare" { cloudflare_burst(period, members) } else { rate },
+            ),
             probe_share: limiter(probe_period, ROUTINE_INTERVAL.div_duration_f64(probe_period).ceil() as u32),
             member_share: (members > 1).then(|| limiter(probe_period / (PROBE_SHARE - 1), rate / members)),
         }
@@ -160,6 +165,13 @@ fn call_period(rate: u32) -> Duration {
     (Duration::from_millis(1040) / rate).max(Duration::from_micros(1))
 }
 
+/// Returns the calls that a failover may make at once: what the window has left beside this member's steady rate, and
+/// the parts of the other members.
+fn cloudflare_burst(period: Duration, members: u32) -> u32 {
+    let (steady, members) = (CLOUDFLARE_WINDOW.div_duration_f64(period).ceil() as u32, members.max(1));
+    CLOUDFLARE_CALLS.saturating_sub(steady + steady * (members - 1) / members)
+}
+
 fn limiter(period: Duration, burst: u32) -> PriorityLimiter {
     let burst = NonZeroU32::new(burst).unwrap_or(NonZeroU32::MIN);
     PriorityLimiter::new(Quota::with_period(period).unwrap_or(Quota::per_second(burst)).allow_burst(burst))
@@ -171,6 +183,21 @@ mod tests {
 
     use super::*;
     use model::Urgency;
+
+    #[tokio::test]
+    async fn all_members_together_stay_within_cloudflares_limit() {
+        for members in [1, 2, 3, 5] {
+            let budget = || Budget::new(&LimitedApi::global("cloudflare"), &Limits::default(), members);
+            let at_once = |budget: Budget, priority| {
+                (0..2000).take_while(|_| budget.acquire(priority, true).now_or_never().is_some()).count() as f64
+            };
+            let steady = CLOUDFLARE_WINDOW.div_duration_f64(call_period(budget().rate));
+            let burst = at_once(budget(), Priority::Run(Urgency::default()));
+            let follower = at_once(budget(), Priority::Probe) + steady / f64::from(members);
+            let total = burst + steady + follower * f64::from(members - 1);
+            assert!(burst >= 100.0 && total <= 1200.0, "{members} members: {burst} at once, {total} in all");
+        }
+    }
 
     #[tokio::test]
     async fn only_runs_get_more_than_a_members_part() {
