@@ -173,6 +173,9 @@ pub(crate) struct Detector {
     /// Primary only: what its provider last reported about its own failover.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) local_failover: Option<Box<LocalFailoverReport>>,
+    /// Primary only: the start of the last attempt at which its operator was restarting it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) restarting_at: Option<MonoTime>,
     /// The number of consecutive degraded responses. `healthy_streak` counts the healthy ones.
     #[serde(rename = "unwell")]
     degraded_streak: u32,
@@ -225,6 +228,7 @@ impl Detector {
             cluster: None,
             waits_for: None,
             local_failover: None,
+            restarting_at: None,
             degraded_streak: 0,
             healthy_streak: 0,
             degraded: false,
@@ -442,6 +446,11 @@ impl Detector {
 
     fn record_facts(&mut self, started: MonoTime, facts: Option<Box<ProbeFacts>>) {
         let Some(facts) = facts else { return };
+        if facts.has(Symptom::Restarting) {
+            // The database has said nothing itself, so what it last said still counts.
+            self.restarting_at = Some(started);
+            return;
+        }
         if let Some(report) = LocalFailoverReport::next(self.local_failover.as_deref(), started, &facts) {
             self.local_failover = Some(Box::new(report));
             if facts.role.is_none() {

@@ -26,4 +26,6 @@ pub enum Symptom {
     Stopped,
     /// The target accepted a new connection, and then gave no answer in time. Nothing else is known of it.
     Hangs,
+    /// The primary refuses logins because its operator restarts it on purpose.
+    Restarting,
 }

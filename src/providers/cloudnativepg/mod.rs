@@ -8,6 +8,8 @@ mod demote;
 mod fence;
 mod part;
 #[cfg(feature = "cloudnativepg")]
+mod phase;
+#[cfg(feature = "cloudnativepg")]
 mod probe;
 #[cfg(feature = "cloudnativepg")]
 mod promote;

@@ -7,8 +7,10 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::Verb;
+use super::settings::{DEFAULT_SMART_SHUTDOWN, PROMOTION_TIME};
 use crate::sdk::config::SecretText;
 use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage, hours, minutes, seconds};
+use model::HumanDuration;
 
 /// A CloudNativePG cluster in each region, in a distributed topology with streaming replication: the primary cluster in
 /// the active region, and replica clusters in the others.
@@ -35,6 +37,9 @@ pub struct CloudnativepgPart {
     /// Whether a cluster that is cloned anew may write to the WAL archive of the one that it replaces (default: false).
     #[serde(default)]
     reuse_archive: bool,
+    /// The Cluster's `spec.smartShutdownTimeout` (default: 3m, as there). The restart after a promotion can take this
+    /// long, so the predicted times count it.
+    smart_shutdown_timeout: Option<HumanDuration>,
 }
 
 /// Returns the keys that name a region's Cluster, together with those of `more`.
@@ -80,7 +85,10 @@ impl Part for CloudnativepgPart {
             (Stage::Promote, purpose) => {
                 let demoted = (purpose == Purpose::Switchover).then_some(old);
                 let promote = json!({ "url": to.settings.url, "demoted": demoted, "service": change.qualified_name() });
-                vec![step("promote", Verb::Promote, cluster(to, promote), minutes(10))]
+                let shutdown = to.settings.smart_shutdown_timeout.unwrap_or(DEFAULT_SMART_SHUTDOWN).get();
+                let [estimate, timeout] =
+                    [PROMOTION_TIME, minutes(10)].map(|time| HumanDuration(time.get().saturating_add(shutdown)));
+                vec![step("promote", Verb::Promote, cluster(to, promote), timeout).estimate(estimate)]
             }
             (Stage::Verify, Purpose::Switchover) => {
                 // Traffic waits for this step, and a later demotion removes the token too.

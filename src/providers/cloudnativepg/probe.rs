@@ -2,8 +2,10 @@
 //! respond.
 
 use std::pin::pin;
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use super::phase::Phase;
 use super::resource::State;
 use super::settings::CloudnativepgProbe;
 use crate::kubernetes::api::markers;
@@ -13,14 +15,18 @@ use crate::postgres::probe::{POSTGRES_CAUSES, Postgres};
 use crate::sdk::config::SecretText;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
-use crate::sdk::probe::causes::{CONNECTION, LOCAL, degraded, unknown};
+use crate::sdk::probe::causes::{CONNECTION, LOCAL, degraded, down, unknown};
 use crate::sdk::probe::manager_epoch::ManagerEpoch;
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::stage::StageTracker;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
+use crate::sdk::sync::lock;
 use crate::sdk::traits::{AnyProbe, Prober};
 use crate::{CauseRow, ProbeParameters, Requirements};
-use model::{Cause, CauseKind, HumanDuration, ProbeFacts, ProbeObservation, Role};
+use model::{Cause, CauseKind, HumanDuration, ProbeFacts, ProbeObservation, Role, Symptom};
+
+/// The time that a restart gets after its smart shutdown, for the fast shutdown and the start.
+const RESTART_MARGIN: Duration = Duration::from_secs(30);
 
 /// See [`CloudnativepgProbe`].
 struct Cloudnativepg {
@@ -29,6 +35,8 @@ struct Cloudnativepg {
     path: String,
     timeout: Duration,
     epoch: ManagerEpoch,
+    /// The first attempt that found a restart since PostgreSQL last answered.
+    restarting_since: Mutex<Option<Instant>>,
 }
 
 /// Returns the observation of a cluster whose PostgreSQL was stopped on purpose.
@@ -59,6 +67,25 @@ impl Cloudnativepg {
         markers::epoch(&self.fetch_state().await?.0.metadata).ok()
     }
 
+    /// Returns the observation of a primary that does not answer because the operator restarts it.
+    fn observe_restart(&self, state: &State, started: Instant) -> Option<ProbeObservation> {
+        if state.is_replica() || state.phase() != Phase::Restarting {
+            return None;
+        }
+        let elapsed = lock(&self.restarting_since).get_or_insert(started).elapsed();
+        let limit = state.smart_shutdown_timeout() + RESTART_MARGIN;
+        let mut facts = ProbeFacts { role: Some(Role::Primary), ..ProbeFacts::default() };
+        facts.set(Symptom::Restarting);
+        let (facts, phase) = (Some(Box::new(facts)), state.describe());
+        Some(if elapsed < limit {
+            let cause = Cause::new(CauseKind::NotServing, format!("the operator restarts it; {phase}"));
+            ProbeObservation::Up { latency: started.elapsed(), facts, degraded: Some(cause) }
+        } else {
+            let text = format!("its restart has not ended within {}; {phase}", HumanDuration(limit));
+            ProbeObservation::Down { cause: Cause::new(CauseKind::Unhealthy, text), facts }
+        })
+    }
+
     async fn check(&self, started: Instant) -> ProbeObservation {
         let mut sql = pin!(Prober::attempt(&self.sql));
         let mut result = tokio::time::timeout(self.timeout / 2, sql.as_mut()).await.ok();
@@ -67,6 +94,9 @@ impl Cloudnativepg {
             if let Some(observation) =
                 result.take_if(|observation| !matches!(observation, ProbeObservation::Down { .. }))
             {
+                if matches!(observation, ProbeObservation::Up { .. }) {
+                    *lock(&self.restarting_since) = None;
+                }
                 return observation;
             }
             // A load balancer without endpoints may drop packets, so the SQL check can still be waiting.
@@ -75,7 +105,9 @@ impl Cloudnativepg {
                 state = state.as_mut() => break state,
             }
         };
-        match state.and_then(|state| observe_stopped(&state, started.elapsed())).or(result) {
+        let explain =
+            |state: State| observe_stopped(&state, started.elapsed()).or_else(|| self.observe_restart(&state, started));
+        match state.and_then(explain).or(result) {
             Some(observation) => observation,
             None => sql.await,
         }
@@ -92,7 +124,11 @@ impl Prober for Cloudnativepg {
 }
 
 const CLUSTER_CAUSES: &[CauseRow] = &[
-    degraded(CauseKind::NotServing, "all instances of the primary cluster are fenced"),
+    degraded(
+        CauseKind::NotServing,
+        "all instances of the primary cluster are fenced, or the operator restarts the primary",
+    ),
+    down(CauseKind::Unhealthy, "that restart has outlasted its timeout"),
     unknown(CauseKind::MaintenancePending, "the operator has stopped PostgreSQL to demote the cluster"),
 ];
 
@@ -137,6 +173,7 @@ impl ProbeParameters for CloudnativepgProbe {
             path: format!("/apis/postgresql.cnpg.io/v1/namespaces/{namespace}/clusters/{name}"),
             timeout: context.timeout,
             epoch: ManagerEpoch::default(),
+            restarting_since: Mutex::default(),
         }))
     }
 }

@@ -1,12 +1,14 @@
 //! `cloudnativepg.promote` and `cloudnativepg.clear_token`.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
 use super::demote::fetch_token;
+use super::phase::Phase;
 use super::readiness::Check;
-use super::resource::{Handle, RETAINED_VOLUMES, STALE_TOKEN, without_own_fence};
+use super::resource::{Handle, RETAINED_VOLUMES, STALE_TOKEN, State, without_own_fence};
 use super::settings::{CloudnativepgCluster, CloudnativepgPromote};
 use crate::kubernetes::api::cluster::Cluster;
 use crate::kubernetes::api::conflict_retry::Versioned;
@@ -18,7 +20,31 @@ use crate::sdk::config::SecretText;
 use crate::sdk::readiness::database::{Question, ask};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, ReadyContext, TryAction};
-use model::{Applied, Aspect, Finding, Observed, Verified};
+use model::{Applied, Aspect, Finding, HumanDuration, Observed, Verified};
+
+/// The time that the operator gets to notice that a promoted primary needs a restart. Until then its phase is stale.
+const NOTICE_TIME: Duration = Duration::from_secs(15);
+/// The time that the operator gets to restart the standbys, which go first. One that never becomes ready would hold up
+/// the primary's restart for ever, and clients must not wait for that.
+const STANDBYS_TIME: Duration = Duration::from_mins(2);
+/// A shorter `smartShutdownTimeout` gets no remark.
+const SHORT_SHUTDOWN: Duration = Duration::from_secs(30);
+/// A replica cluster runs with `archive_mode = always`, and a primary with `on` (`pkg/postgres/configuration.go`).
+const NEEDS_RESTART: &str = "SELECT pending_restart OR setting = 'always' FROM pg_settings WHERE name = 'archive_mode'";
+
+/// The time since which the promoted server has accepted every login of the step.
+struct ServingSince(Instant);
+
+/// Says how long the restart after the promotion may take.
+fn describe_restart(subject: &str, state: &State) -> Option<Finding> {
+    let timeout = state.smart_shutdown_timeout();
+    let remark = format!(
+        "the operator restarts it after a promotion, and open sessions can then keep clients out for {}: lower \
+         `spec.smartShutdownTimeout`",
+        HumanDuration(timeout)
+    );
+    (timeout > SHORT_SHUTDOWN).then(|| Finding::ready(subject, Aspect::Serves).with_measurement("remark", remark))
+}
 
 /// Makes a replica cluster the primary.
 pub(super) struct Promote {
@@ -63,6 +89,7 @@ impl TryAction for Promote {
             .into_iter()
             .chain(revert)
             .chain(answers)
+            .chain(describe_restart(subject, &state))
             .collect())
     }
 
@@ -110,10 +137,27 @@ impl TryAction for Promote {
         if !token.is_empty() && token != state.text("/status/lastPromotionToken") {
             return Ok(Verified::NotYet { evidence: format!("the token is not verified yet; {}", state.describe()) });
         }
+        let serving_since = context.take_kept(&self.url).map_or_else(Instant::now, |ServingSince(since)| since);
+        // No session is opened meanwhile, because the shutdown would wait for it.
+        if state.phase() == Phase::Restarting {
+            let limit = HumanDuration(state.smart_shutdown_timeout());
+            let evidence = format!("its restart waits up to {limit} for open sessions; {}", state.describe());
+            return Ok(Verified::NotYet { evidence });
+        }
         let deadline = call_deadline(context, READ_TIMEOUT);
         let session = connect(&self.url, None, deadline).await?;
         if session.is_in_recovery(deadline).await? {
             return Ok(Verified::NotYet { evidence: format!("PostgreSQL is still in recovery; {}", state.describe()) });
+        }
+        let patience = match state.phase() {
+            Phase::BeforeRestart => STANDBYS_TIME,
+            _ if session.query_value(NEEDS_RESTART, deadline).await? == "t" => NOTICE_TIME,
+            _ => Duration::ZERO,
+        };
+        if serving_since.elapsed() < patience {
+            context.keep(&self.url, ServingSince(serving_since));
+            let evidence = format!("it is promoted, and the operator has yet to restart it; {}", state.describe());
+            return Ok(Verified::NotYet { evidence });
         }
         Ok(prove_writable(context, ConnectParams { url: &self.url, ca_file: None }, &session, deadline).await?)
     }

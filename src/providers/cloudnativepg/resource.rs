@@ -2,12 +2,14 @@
 //! <https://cloudnative-pg.io/documentation/current/cloudnative-pg.v1/>
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use kube::api::{DynamicObject, Patch};
 use kube::core::ApiResource;
 use serde_json::{Value, json};
 
-use super::settings::CloudnativepgCluster;
+use super::phase::Phase;
+use super::settings::{CloudnativepgCluster, DEFAULT_SMART_SHUTDOWN};
 use crate::kubernetes::api::cluster::Cluster;
 use crate::kubernetes::api::markers::{self, annotation};
 use crate::kubernetes::api::object::{ObjectRef, integer_at, items, resource, value_at};
@@ -113,9 +115,22 @@ impl State {
         one_line(&format!("Cluster {}: {phase} {reason}", ObjectRef::from_object(&self.0)))
     }
 
-    /// True if the operator has given up on it.
+    pub(super) fn phase(&self) -> Phase {
+        Phase::parse(self.text("/status/phase"))
+    }
+
+    /// Returns the time for which a restart waits for open sessions, and refuses new ones.
+    pub(super) fn smart_shutdown_timeout(&self) -> Duration {
+        let seconds = value_at(&self.0, "/spec/smartShutdownTimeout").as_u64();
+        seconds.map_or(DEFAULT_SMART_SHUTDOWN.get(), |seconds| Duration::from_secs(seconds.min(u32::MAX.into())))
+    }
+
+    /// True if the operator has given up on it. It reports the same phase when it has only failed to add an instance,
+    /// while the others run and can be promoted.
     pub(super) fn is_unrecoverable(&self) -> bool {
-        self.text("/status/phase").contains("unrecoverable")
+        let reason = self.text("/status/phaseReason").to_lowercase();
+        let lacks_an_instance = reason.contains("job") || reason.contains("bootstrap failed");
+        self.phase() == Phase::Unrecoverable && !(lacks_an_instance && self.ready_instances() > 0)
     }
 
     pub(super) fn refusal(&self, problem: &str) -> Failure {
@@ -261,6 +276,20 @@ mod tests {
             let mut state = cluster(&replica, &status);
             state.0.metadata.annotations = Some([(STALE_TOKEN.to_owned(), stale.clone())].into());
             assert_eq!(state.demotion_token().is_some(), counts, "{status}");
+        }
+    }
+
+    #[test]
+    fn failed_job_of_one_instance_does_not_prevent_a_promotion() {
+        for (reason, ready, can_promote) in [
+            ("Instance creation failed for the following jobs: east-2-join", 1, true),
+            ("Instance creation failed for the following jobs: east-1-pgbasebackup", 0, false),
+            ("Promotion token content is not correct for current instance", 1, false),
+        ] {
+            let phase = "Cluster is unrecoverable and needs manual intervention";
+            let status = json!({ "phase": phase, "phaseReason": reason, "readyInstances": ready });
+            let state = cluster(&json!({ "primary": "west" }), &status);
+            assert_eq!(state.check_can_promote(false).is_ok(), can_promote, "{reason}");
         }
     }
 

@@ -21,6 +21,10 @@ const APPLICATIONS: &str = "applications.argoproj.io";
 const KUSTOMIZATIONS: &str = "kustomizations.kustomize.toolkit.fluxcd.io";
 const HELM_RELEASES: &str = "helmreleases.helm.toolkit.fluxcd.io";
 const URL_SCHEMES: &[&str] = &["postgresql", "postgres"];
+/// The operator's default of `spec.smartShutdownTimeout`.
+pub(super) const DEFAULT_SMART_SHUTDOWN: HumanDuration = HumanDuration::secs(180);
+/// The time that a promotion and its restart take if no session holds them up.
+pub(super) const PROMOTION_TIME: HumanDuration = HumanDuration::secs(30);
 /// The end of the name of the ConfigMap that holds a Cluster's manifest while it is cloned anew.
 pub(super) const MANIFEST_SUFFIX: &str = "-failoverd-rejoin";
 
@@ -101,7 +105,8 @@ fn check_peer(report: &mut Report<'_>, at: &Path, key: &str, own: &Cloudnativepg
 in_cluster! {
     /// Checks a CloudNativePG cluster by SQL, like the `postgres` probe. If PostgreSQL does not respond, the `Cluster`
     /// resource shows whether it was stopped on purpose: a fenced primary cluster is up and refuses writes, and one
-    /// that is being demoted is unknown. The probe needs `get` on that resource, but works while the API server is down.
+    /// that is being demoted is unknown. A primary that the operator restarts is degraded until 30 s after its
+    /// `smartShutdownTimeout`. The probe needs `get` on that resource, but works while the API server is down.
     pub struct CloudnativepgProbe {
         /// The Cluster: `namespace/name`.
         pub cluster: String,
@@ -125,7 +130,10 @@ impl RequiredPermissions for CloudnativepgProbe {
 
 in_cluster! {
     /// `cloudnativepg.promote` makes a replica cluster the primary of its distributed topology, by setting
-    /// `spec.replica.primary`. Done when PostgreSQL has committed a write. A fence of `cloudnativepg.fence` is lifted.
+    /// `spec.replica.primary`. A fence of `cloudnativepg.fence` is lifted. The operator restarts the primary that it has
+    /// promoted, which waits for open sessions for up to the Cluster's `smartShutdownTimeout`: add that to the step's
+    /// `estimate`. Done when the cluster is reported healthy, and PostgreSQL has committed a write. If the operator does
+    /// not get to the restart within two minutes, the write is enough.
     ///
     /// With `demoted`, the same patch sets that cluster's demotion token, and the operator promotes only at its last
     /// write. Without it, the promotion is unplanned, and the former primary has to be cloned anew.
@@ -163,7 +171,7 @@ impl RequiredPermissions for CloudnativepgPromote {
 }
 
 impl Parameters for CloudnativepgPromote {
-    metadata!(effect = EffectKind::Promote, estimate = HumanDuration::secs(30));
+    metadata!(effect = EffectKind::Promote, estimate = PROMOTION_TIME);
 
     fn service(&self) -> Option<String> {
         Some(self.service.clone().unwrap_or_else(|| "cloudnativepg".into()))

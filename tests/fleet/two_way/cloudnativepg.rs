@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
@@ -17,7 +17,7 @@ use base64::engine::general_purpose::STANDARD;
 use kube::api::{Api, DynamicObject, Patch, PatchParams, PostParams};
 use kube::core::{ApiResource, GroupVersionKind};
 use kube::{Client, ResourceExt};
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::sync::Mutex;
@@ -36,6 +36,12 @@ use crate::{START_TIMEOUT, eventually, scratch_dir};
 const EXAMPLE: &str = include_str!("../../../config/examples/cloudnativepg.toml");
 const NAMESPACE: &str = "db";
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(200);
+const HEALTHY: &str = "Cluster in healthy state";
+const APPLYING: &str = "Applying configuration";
+/// The phase in which the instance manager restarts the primary. `kubectl cnpg restart` sets it too.
+pub const RESTARTING: &str = "Primary instance is being restarted in-place";
+/// The time between a promotion and the restart that it needs, in which the primary takes writes.
+const STANDBYS_TIME: Duration = Duration::from_secs(1);
 
 /// Returns the name of a region's Cluster.
 pub fn cluster_name(region: usize) -> String {
@@ -125,6 +131,8 @@ struct Operator {
     is_running: bool,
     /// The UID of the Cluster that the data belongs to, which also names its volume.
     uid: Option<String>,
+    /// The time of the promotion, or of the start of the smart shutdown.
+    waiting_since: Option<Instant>,
     last_error: String,
 }
 
@@ -209,11 +217,18 @@ impl Operator {
         Ok(STANDARD.encode(content.to_string()))
     }
 
+    /// A replica cluster runs with `archive_mode = always`, and a primary with `on` (`pkg/postgres/configuration.go`).
+    async fn leave_recovery(&self) -> Result<()> {
+        self.server.sql("ALTER SYSTEM SET archive_mode = on").await?;
+        self.server.sql("SELECT pg_reload_conf()").await?;
+        self.server.promote().await
+    }
+
     /// Promotes the server, if it is exactly at the token's checkpoint or there is no token. Returns the new status.
     async fn promote(&self, token: &Value, status: &Value) -> Result<Value> {
         let Some(text) = token.as_str().filter(|_| *token != status["lastPromotionToken"]) else {
-            self.server.promote().await?;
-            return Ok(json!({}));
+            self.leave_recovery().await?;
+            return Ok(json!({ "phase": APPLYING }));
         };
         let content: Value = serde_json::from_slice(&STANDARD.decode(text)?)?;
         let redo = content["latestCheckpointREDOLocation"].as_str().context("the token has no location")?;
@@ -224,8 +239,38 @@ impl Operator {
         if lead > 0 {
             return Ok(json!({ "phase": "Cluster is unrecoverable and needs manual intervention" }));
         }
-        self.server.promote().await?;
-        Ok(json!({ "lastPromotionToken": token }))
+        self.leave_recovery().await?;
+        Ok(json!({ "lastPromotionToken": token, "phase": APPLYING }))
+    }
+
+    /// Restarts a primary, as after each promotion, which changes `archive_mode`. Like
+    /// `TryShuttingDownSmartFast` in `pkg/management/postgres/instance.go`, it first refuses logins and waits for the open
+    /// sessions. Returns the new status once the phase has ended.
+    async fn restart_in_place(&mut self, cluster: &DynamicObject) -> Result<Option<Value>> {
+        let is_restarting = cluster.data["status"]["phase"] == RESTARTING;
+        let pid_file = self.server.data_dir().join("postmaster.pid");
+        let Some(since) = self.waiting_since else {
+            if is_restarting {
+                let pid = std::fs::read_to_string(&pid_file)?.lines().next().unwrap_or_default().parse()?;
+                rustix::process::kill_process(Pid::from_raw(pid).context("no process")?, Signal::TERM)?;
+            }
+            self.waiting_since = Some(Instant::now());
+            return Ok(None);
+        };
+        let timeout = Duration::from_secs(cluster.data["spec"]["smartShutdownTimeout"].as_u64().unwrap_or(180));
+        let phase = if !is_restarting && since.elapsed() >= STANDBYS_TIME {
+            RESTARTING
+        } else if is_restarting && (since.elapsed() >= timeout || !pid_file.exists()) {
+            if pid_file.exists() {
+                self.server.stop().await?;
+            }
+            self.server.restart().await?;
+            HEALTHY
+        } else {
+            return Ok(None);
+        };
+        self.waiting_since = None;
+        Ok(Some(json!({ "phase": phase })))
     }
 
     /// Takes one step towards the spec.
@@ -242,6 +287,7 @@ impl Operator {
         let (is_replica, is_standby) =
             (replica["primary"] != self.name, self.server.data_dir().join("standby.signal").exists());
         let is_fenced = cluster.annotations().get("cnpg.io/fencedInstances").is_some_and(|list| list == r#"["*"]"#);
+        let is_restart_due = status["phase"] == APPLYING || status["phase"] == RESTARTING;
         let change = if status["switchReplicaClusterStatus"]["inProgress"] == true {
             self.set_running(false).await?;
             self.server.set_upstream(self.upstream)?;
@@ -250,13 +296,17 @@ impl Operator {
             json!({ "switchReplicaClusterStatus": { "inProgress": true } })
         } else if !is_replica && is_standby && self.is_running && !is_fenced {
             self.promote(&replica["promotionToken"], status).await?
+        } else if is_restart_due && self.is_running && !is_fenced {
+            let Some(change) = self.restart_in_place(&cluster).await? else { return Ok(()) };
+            change
         } else {
+            self.waiting_since = None;
             self.set_running(!is_fenced).await?;
             let ready = i32::from(!is_fenced);
-            if status["readyInstances"] == ready {
+            if status["readyInstances"] == ready && !is_restart_due {
                 return Ok(());
             }
-            json!({ "readyInstances": ready, "currentPrimary": format!("{}-1", self.name), "phase": "Cluster in healthy state" })
+            json!({ "readyInstances": ready, "currentPrimary": format!("{}-1", self.name), "phase": HEALTHY })
         };
         clusters(client)
             .patch_status(&self.name, &PatchParams::default(), &Patch::Merge(json!({ "status": change })))
@@ -299,7 +349,8 @@ impl Topology {
         create(&admin, "apiextensions.k8s.io", "CustomResourceDefinition", definition()).await?;
         create(&admin, "", "Namespace", json!({ "metadata": { "name": NAMESPACE } })).await?;
         grant_permissions(&admin, binary).await?;
-        let settings = vec![("wal_keep_size".to_owned(), "64MB".to_owned())];
+        let settings = [("wal_keep_size", "64MB"), ("archive_mode", "always"), ("archive_command", "true")];
+        let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec();
         let primary = Postgres::primary(PgOptions { settings, ..Default::default() }).await?;
         primary.sql("CREATE TABLE writes (id bigint PRIMARY KEY)").await?;
         primary.sql(&format!("CREATE ROLE failoverd LOGIN PASSWORD '{PASSWORD}' IN ROLE pg_monitor")).await?;
@@ -312,7 +363,8 @@ impl Topology {
             [0, 1].map(|region| json!({ "name": cluster_name(region), "connectionParameters": { "host": "double" } }));
         for region in 0..2 {
             let replica = json!({ "primary": cluster_name(0), "source": cluster_name(1 - region) });
-            let spec = json!({ "instances": 1, "replica": replica, "externalClusters": external });
+            let spec =
+                json!({ "instances": 1, "smartShutdownTimeout": 1, "replica": replica, "externalClusters": external });
             let cluster = json!({ "metadata": { "name": cluster_name(region) }, "spec": spec });
             let attempt = async || create(&admin, "postgresql.cnpg.io", "Cluster", cluster.clone()).await;
             eventually(START_TIMEOUT, "the definition to be served", attempt).await?;
@@ -320,7 +372,16 @@ impl Topology {
         let operator = |region: usize, server| {
             let (name, upstream) = (cluster_name(region), entries[1 - region].port());
             let last_error = String::new();
-            Mutex::new(Operator { name, server, upstream, is_alive: true, is_running: true, uid: None, last_error })
+            Mutex::new(Operator {
+                name,
+                server,
+                upstream,
+                is_alive: true,
+                is_running: true,
+                uid: None,
+                waiting_since: None,
+                last_error,
+            })
         };
         let operators = Arc::new([operator(0, primary), operator(1, standby)]);
         let (shared, kubeconfig) = (Arc::clone(&operators), kubernetes.kubeconfig().to_owned());

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use kernel::model::Epoch;
+use kernel::model::{Epoch, Symptom};
 use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 
 use super::BINARY;
 use crate::actions::{
     ActionUnderTest, clients, expect_accepted, expect_done, expect_impossible, expect_in_progress, expect_not_done,
-    expect_unknown,
+    expect_not_yet, expect_unknown,
 };
 use crate::probes::marks::only_independent_daemons_notice_each_other;
 use crate::probes::{build_probe, expect_facts};
@@ -20,13 +20,44 @@ use fleet::merged;
 use fleet::servers::postgres::query;
 use fleet::two_way::TIMEOUT;
 use fleet::two_way::campaign::{self, faults};
-use fleet::two_way::cloudnativepg::{Topology, cluster_name};
+use fleet::two_way::cloudnativepg::{RESTARTING, Topology, cluster_name};
 use fleet::two_way::database::{Database, Fault, Location, REGIONS};
 
 /// The third switchover meets the demotion token of the first.
 #[tokio::test(flavor = "multi_thread")]
 async fn cloudnativepg_is_lost_and_switched_over_three_times() -> Result<()> {
     campaign::run(BINARY, Box::new(Topology::start(BINARY).await?), &[Fault::Kill], 3).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cloudnativepg_promotion_ends_after_the_restart_that_the_probe_explains() -> Result<()> {
+    let (topology, clients) = (Topology::start(BINARY).await?, Arc::new(clients()));
+    let (api, name, url) = (topology.clusters(), cluster_name(1), topology.urls(1, Location::Outside).concat());
+    let west = json!({ "kubeconfig": topology.kubeconfig(), "context": REGIONS[1], "cluster": format!("db/{name}"), "url": url });
+    let set_timeout = async |seconds: u32| {
+        api.patch(&name, &PatchParams::default(), &Patch::Merge(json!({ "spec": { "smartShutdownTimeout": seconds } })))
+            .await
+    };
+    set_timeout(3600).await?;
+    let pool = tokio::spawn({
+        let url = url.clone();
+        async move { query(&url, "SELECT pg_sleep(3600)").await }
+    });
+    let promote = ActionUnderTest::new("cloudnativepg.promote", west.clone(), &clients).with_timeout(TIMEOUT);
+    expect_accepted(promote.apply().await)?;
+    loop {
+        let evidence = expect_not_yet(promote.verify_once().await)?;
+        if evidence.contains(RESTARTING) && query(&url, "SELECT 1").await.is_err() {
+            break;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    let facts = expect_facts(&build_probe(json!({ "cloudnativepg": west }))).await;
+    assert!(facts.has(Symptom::Restarting), "{facts:?}");
+    set_timeout(0).await?;
+    promote.verify().await?;
+    assert!(pool.await?.is_err(), "the restart has ended the session");
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -23,6 +23,16 @@ pub fn validate(settings: &Settings, report: &mut Report<'_>) {
             validate_flapping_delay(settings, scenario, budget.total, &at, report);
             continue;
         }
+        if budget.total.saturating_sub(avoidable_time(settings, &budget)) <= rto {
+            let message = format!(
+                "CloudNativePG restarts the primary that it promotes. If open sessions hold that up, the recovery takes {}, and the RTO is {}",
+                HumanDuration(budget.total),
+                scenario.rto
+            );
+            let fix = "lower `spec.smartShutdownTimeout` of the Clusters, and write it as `smart_shutdown_timeout`";
+            report.warn("late_after_restart", &at.key("rto"), message, fix);
+            continue;
+        }
         let steps: Vec<String> = budget
             .plan
             .steps
@@ -55,6 +65,19 @@ pub fn validate(settings: &Settings, report: &mut Report<'_>) {
             "allow a longer `rto`; or shorten `confirm_for` or the `grace` of the lower layers, the probes' `interval` and `timeout`, or the `estimate` of a step that is known to be quicker; or let steps run at once",
         );
     }
+}
+
+/// Returns the part of the plan's time that passes only if sessions hold up CloudNativePG's restart. It is no reason to
+/// refuse the configuration, because the Clusters' real timeout is not known here.
+fn avoidable_time(settings: &Settings, budget: &RecoveryBudget) -> Duration {
+    let Some(plan) = settings.plan(&budget.plan_name) else { return Duration::ZERO };
+    let beyond_promotion = |name| {
+        let step = plan.step(name)?;
+        let promotion = step.work.action().filter(|spec| spec.kind.as_str() == "cloudnativepg.promote")?;
+        Some(step.estimate.get().saturating_sub(promotion.estimate.get()))
+    };
+    let total = budget.plan.steps.iter().filter_map(beyond_promotion).fold(Duration::ZERO, Duration::saturating_add);
+    (total / 100).saturating_mul(settings.safety_percent)
 }
 
 /// Warns if the plan ends in time, but clients may follow too late. It is no error, because the TTL may be assumed.

@@ -92,3 +92,41 @@ fn manual_failover_skips_grace_period() {
     harness.run_for(2);
     assert_eq!(harness.result(), Some(RunResult::Done));
 }
+
+/// Returns what the probe of a primary reports while its operator restarts it.
+fn restarting(has_timed_out: bool) -> ProbeObservation {
+    let mut facts = ProbeFacts { role: Some(Role::Primary), ..ProbeFacts::default() };
+    facts.set(Symptom::Restarting);
+    let (facts, cause) = (Some(Box::new(facts)), Cause::new(CauseKind::NotServing, "restart".to_owned()));
+    if has_timed_out {
+        ProbeObservation::Down { cause, facts }
+    } else {
+        ProbeObservation::Up { latency: Duration::from_millis(1), facts, degraded: Some(cause) }
+    }
+}
+
+#[test]
+fn reported_restart_holds_the_run_until_the_application_has_reconnected() {
+    let mut harness = Harness::settled(with_grace_period());
+    harness.fail_probes(&["api", "cache"]);
+    harness.set_observation("db", restarting(false));
+    harness.run_for(1000);
+    assert_eq!(harness.decision(), "hold:lower_layers_first");
+    harness.end_outage();
+    harness.fail_probes(&["api", "cache"]);
+    harness.run_for(50);
+    assert_eq!(harness.decision(), "hold:lower_layers_first");
+    harness.run_for(20);
+    assert_ne!(harness.decision(), "hold:lower_layers_first");
+}
+
+#[test]
+fn restart_that_has_outlasted_its_timeout_does_not_cost_the_rto() {
+    let mut harness = Harness::settled(with_grace_period());
+    harness.fail_probes(&["api", "cache"]);
+    harness.set_observation("db", restarting(true));
+    harness.run_for(300);
+    assert_eq!(harness.decision(), "hold:lower_layers_first");
+    harness.run_for(600);
+    assert_ne!(harness.decision(), "hold:lower_layers_first");
+}

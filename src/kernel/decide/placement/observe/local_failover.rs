@@ -9,6 +9,8 @@
 //! | shows a standby in the region | for the time that the probe names, from the first failure |
 //! | shows a reboot, a patch, a failover or a recovery | until that ends, and the application has reconnected |
 //!
+//! A restart that the database's operator reports is waited for beyond the fixed time too.
+//!
 //! A reported wait never costs the RTO. Nor does it cost the RPO, if the provider shows no repair after a minute.
 
 use std::time::Duration;
@@ -23,7 +25,7 @@ use crate::detect::detector::Detector;
 use crate::event::EngineEffect;
 use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
-use crate::model::{CauseKind, Condition, Health, Mode, MonoTime, Now};
+use crate::model::{CauseKind, Condition, Health, Mode, MonoTime, Now, ScenarioSettings};
 
 /// The time that an application gets to reconnect after its database was repaired.
 const RECONNECT_TIME: Duration = Duration::from_secs(60);
@@ -48,7 +50,8 @@ pub(crate) fn local_failover_wait(cx: GuardContext<'_>, index: ScenarioIndex) ->
     let began = outage_start(inputs, now, incident);
     if let Some(configured) = &scenario.local_failover_first {
         let remaining = configured.grace.get().saturating_sub(now.mono.since(began));
-        return Some(LocalFailoverWait { layer: configured.layer.clone(), until: now.mono + remaining });
+        let until = (now.mono + remaining).max(restart_end(cx, incident).unwrap_or(MonoTime::ZERO));
+        return Some(LocalFailoverWait { layer: configured.layer.clone(), until });
     }
     let direction = Direction::at(inputs.settings, index)?;
     let waits: Vec<_> = reporters(inputs, direction).map(|probe| (probe, reported_wait(probe, began))).collect();
@@ -57,7 +60,7 @@ pub(crate) fn local_failover_wait(cx: GuardContext<'_>, index: ScenarioIndex) ->
         return None;
     }
     let (probe, wait) = waits.into_iter().max_by_key(|(_, wait)| *wait)?;
-    let latest = latest_end(inputs, now, direction, incident);
+    let latest = latest_end(inputs, now, direction.scenario, incident);
     let until = match wait {
         Wait::Until(until) if shows_no_repair(probe, began) => {
             let within_rpo = time_within_rpo(inputs, now, scenario, incident);
@@ -68,6 +71,23 @@ pub(crate) fn local_failover_wait(cx: GuardContext<'_>, index: ScenarioIndex) ->
         _ => latest,
     };
     Some(LocalFailoverWait { layer: probe.settings.name.to_string(), until })
+}
+
+/// Returns the time at which the application has reconnected after a restart of its database.
+///
+/// CloudNativePG restarts each primary that it has promoted, and refuses logins for minutes. A move would not help: it
+/// would clone over a good primary, and end with the same restart in the other region. The probe turns down once the
+/// restart outlasts its timeout. From then on the wait does not cost the RTO.
+fn restart_end(cx: GuardContext<'_>, incident: &Incident) -> Option<MonoTime> {
+    let end_of = |probe: &Detector| {
+        let reconnected = probe.restarting_at? + probe.settings.interval.get() + RECONNECT_TIME;
+        Some(match probe.health() {
+            Some(Health::Up) => reconnected,
+            _ => reconnected.min(latest_end(cx.inputs, cx.now, cx.scenario, incident)),
+        })
+    };
+    let primaries = cx.scenario.replication.iter().filter_map(|pair| pair.primary.as_ref());
+    primaries.filter_map(|probe| cx.inputs.monitor.detector(probe)).filter_map(end_of).max()
 }
 
 /// True if the provider answers, and has not begun to repair the database in this outage.
@@ -107,9 +127,9 @@ fn is_throttled(probe: &Detector) -> bool {
 }
 
 /// Returns the last moment at which the failover still meets the RTO. Approvers get half of the time until then.
-fn latest_end(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, incident: &Incident) -> MonoTime {
-    let decide_by = now.mono + time_to_decide(inputs, now, direction.scenario, incident);
-    if effective_mode(inputs.settings, inputs.ledger, direction.scenario) != Mode::Approve {
+fn latest_end(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, incident: &Incident) -> MonoTime {
+    let decide_by = now.mono + time_to_decide(inputs, now, scenario, incident);
+    if effective_mode(inputs.settings, inputs.ledger, scenario) != Mode::Approve {
         return decide_by;
     }
     let began = outage_start(inputs, now, incident);
