@@ -33,6 +33,9 @@ pub(super) enum Directive {
     /// Of a sentinel, for one master.
     #[cfg(any(feature = "sentinel", test))]
     DownAfter,
+    /// Likewise.
+    #[cfg(any(feature = "sentinel", test))]
+    FailoverTimeout,
 }
 
 impl Directive {
@@ -47,6 +50,8 @@ impl Directive {
             Self::ReplicaPriority => "replica-priority",
             #[cfg(any(feature = "sentinel", test))]
             Self::DownAfter => "down-after-milliseconds",
+            #[cfg(any(feature = "sentinel", test))]
+            Self::FailoverTimeout => "failover-timeout",
         }
     }
 
@@ -97,8 +102,8 @@ pub(super) async fn rewrite_config(
 mod tests {
     use super::Directive::{self, *};
 
-    const ALL: [Directive; 7] =
-        [MinReplicas, MaxLag, SyncDelay, DisklessSync, ReplicaReadOnly, ReplicaPriority, DownAfter];
+    const ALL: [Directive; 8] =
+        [MinReplicas, MaxLag, SyncDelay, DisklessSync, ReplicaReadOnly, ReplicaPriority, DownAfter, FailoverTimeout];
 
     /// Returns why we set a directive, and when that ends.
     fn purpose(directive: Directive) -> (&'static str, &'static str) {
@@ -116,6 +121,9 @@ mod tests {
             ReplicaReadOnly => ("On, since a standby must have no writes of its own", "It stays"),
             ReplicaPriority => ("1, so that Sentinel promotes this replica", "After the promotion"),
             DownAfter => ("Raised, so that Sentinel accepts a replica that was cut off", "After the promotion"),
+            FailoverTimeout => {
+                ("1, to end a coordinated failover that Valkey does not carry out", "As soon as that has ended")
+            }
         }
     }
 

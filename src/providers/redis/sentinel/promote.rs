@@ -38,6 +38,15 @@ const MAX_LINK_DOWN_FACTOR: u64 = 10;
 /// The least amount by which the configuration epoch is raised.
 const MIN_EPOCH_LEAD: u64 = 1000;
 
+const FAILOVER_TIMEOUT: &str = Directive::FailoverTimeout.name();
+/// The time that the old master gets to hand over. It takes an election and one command.
+const COORDINATION_TIMEOUT: Duration = Duration::from_secs(8);
+/// What the sentinels send to the replica that they promote.
+const PROMOTION_COMMANDS: [&str; 5] = ["MULTI", "SLAVEOF NO ONE", "CONFIG REWRITE", "CLIENT KILL TYPE normal", "EXEC"];
+/// What they also send in a coordinated failover. The rights that were documented up to Valkey 8 lack the first.
+/// <https://valkey.io/topics/sentinel/>
+const COORDINATION_COMMANDS: [&str; 3] = ["FAILOVER", "CLIENT PAUSE 1 WRITE", "CLIENT UNPAUSE"];
+
 /// The state of the attempt to let the old master hand over.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Coordination {
@@ -64,6 +73,7 @@ struct State {
 struct Overrides {
     coordination: Coordination,
     priority: Option<u64>,
+    failover_timeout_ms: Option<u64>,
     down_after: Option<DownAfter>,
 }
 
@@ -145,17 +155,21 @@ async fn store_epoch(context: &ActionContext, url: &SecretText) -> ActionResult<
     epoch::run_guarded(context, &mut connection, &[cmd("PING")], WriteOrder::After, deadline).await
 }
 
-/// Returns the reason why the server would refuse the sentinels its promotion. They send these commands in one
+/// Returns the reason why the server would refuse the sentinels one of these commands. They send them in one
 /// transaction, under an account of their own, and do not report a refusal.
 /// <https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/#redis-access-control-list-authentication>
-async fn refusal_of_sentinels(target: &Server, deadline: Instant) -> Result<Option<String>, Failure> {
+async fn refusal_of_sentinels(
+    target: &Server,
+    commands: &[&str],
+    deadline: Instant,
+) -> Result<Option<String>, Failure> {
     let mut connection = connect(&target.url, deadline).await?;
     let clients: String = query(&mut connection, cmd("CLIENT").arg(&["LIST", "TYPE", "pubsub"]), deadline).await?;
     let sentinels = clients.lines().filter(|client| client.contains(" name=sentinel-"));
     let users: BTreeSet<&str> =
         sentinels.filter_map(|client| client.split(' ').find_map(|field| field.strip_prefix("user="))).collect();
     for user in users {
-        for words in ["MULTI", "SLAVEOF NO ONE", "CONFIG REWRITE", "CLIENT KILL TYPE normal", "EXEC"] {
+        for words in commands {
             let mut command = Cmd::new();
             command.arg(Vec::from_iter(words.split(' ')));
             if let Some(refusal) = permissions::dry_run(&mut connection, user, &command, deadline).await? {
@@ -189,17 +203,50 @@ impl Promote {
         Ok(write_block::is_set(&mut connection, deadline).await?)
     }
 
-    fn set_down_after(&self, milliseconds: u64) -> Cmd {
-        sentinel_command("SET", &self.0.master).arg(DOWN_AFTER).arg(milliseconds).to_owned()
+    fn set_option(&self, name: &str, milliseconds: u64) -> Cmd {
+        sentinel_command("SET", &self.0.master).arg(name).arg(milliseconds).to_owned()
     }
 
     /// True if the old master can hand over by itself, which spares it a full copy. That takes the other sentinels' votes.
     /// <https://valkey.io/topics/sentinel/>
     async fn can_coordinate(&self, context: &ActionContext, view: &View, target: &Server) -> bool {
         let is_master_up = !view.master.has_flag("s_down") && !view.master.has_flag("disconnected");
-        is_master_up
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        // Only the first attempt tries it. The journal counts them, so a refusal is remembered across a restart too.
+        context.attempt <= 1
+            && is_master_up
             && target.is_linked
-            && super::announcement::has_majority(&view.url, &self.0.master, call_deadline(context, READ_TIMEOUT)).await
+            && super::announcement::has_majority(&view.url, &self.0.master, deadline).await
+            // The step has no URL of the old master, whose users are as a rule the same.
+            && !matches!(refusal_of_sentinels(target, &COORDINATION_COMMANDS, deadline).await, Ok(Some(_)))
+    }
+
+    /// Ends a coordinated failover that the old master does not carry out. Sentinel would wait for its
+    /// `failover-timeout`, three minutes by default, and refuse any other failover meanwhile. It has no command for that.
+    async fn abandon_coordination(
+        &self,
+        context: &ActionContext,
+        view: &View,
+        overrides: &mut Overrides,
+    ) -> ActionResult<()> {
+        if overrides.failover_timeout_ms.is_none() {
+            overrides.failover_timeout_ms = Some(view.master.number(FAILOVER_TIMEOUT));
+            send(context, &view.url, &self.set_option(FAILOVER_TIMEOUT, 1)).await?;
+        }
+        Ok(())
+    }
+
+    async fn restore_failover_timeout(
+        &self,
+        context: &ActionContext,
+        view: &View,
+        overrides: &mut Overrides,
+    ) -> ActionResult<()> {
+        if let Some(milliseconds) = overrides.failover_timeout_ms {
+            send(context, &view.url, &self.set_option(FAILOVER_TIMEOUT, milliseconds)).await?;
+            overrides.failover_timeout_ms = None;
+        }
+        Ok(())
     }
 
     /// Requests the failover if Sentinel would choose the target. Otherwise works towards that, and returns the reason
@@ -249,7 +296,7 @@ impl Promote {
                 if overrides.down_after.is_none() && link_down / MAX_LINK_DOWN_FACTOR >= down_after {
                     let enough = link_down.saturating_add(60_000) / MAX_LINK_DOWN_FACTOR;
                     overrides.down_after = Some(DownAfter { former_ms: down_after, ours_ms: enough });
-                    send(context, &view.url, &self.set_down_after(enough)).await?;
+                    send(context, &view.url, &self.set_option(DOWN_AFTER, enough)).await?;
                 }
                 Ok(Some(failure.reason))
             }
@@ -262,11 +309,22 @@ impl Promote {
         // Leave time to restore the settings.
         let give_up = Instant::now() + ATTEMPT_TIMEOUT.min(context.remaining() / 2);
         let (mut view, mut is_requested) = (state.view.clone(), false);
+        let mut coordinating_since = None;
         loop {
             if view.config_epoch() > state.view.config_epoch() || view.announces(&state.target.run_id) {
                 return Ok(());
             }
             let is_late = Instant::now() >= give_up;
+            // The flag also shows one that an earlier attempt has left.
+            if !view.is_failing_over() {
+                coordinating_since = None;
+                self.restore_failover_timeout(context, &view, overrides).await?;
+            } else if (overrides.coordination == Coordination::Requested
+                || view.master.has_flag("coordinated_failover"))
+                && coordinating_since.get_or_insert_with(Instant::now).elapsed() >= COORDINATION_TIMEOUT
+            {
+                self.abandon_coordination(context, &view, overrides).await?;
+            }
             if overrides.coordination == Coordination::Requested && !view.is_failing_over() && !is_late {
                 (overrides.coordination, is_requested) = (Coordination::GivenUp, false);
             }
@@ -289,11 +347,12 @@ impl Promote {
     }
 
     /// Writes the former values back, unless the owner has set others meanwhile.
-    async fn restore(&self, context: &ActionContext, state: &State, overrides: &Overrides) -> ActionResult<()> {
+    async fn restore(&self, context: &ActionContext, state: &State, overrides: &mut Overrides) -> ActionResult<()> {
+        self.restore_failover_timeout(context, &state.view, overrides).await?;
         if let Some(DownAfter { former_ms, ours_ms }) = overrides.down_after {
             let view = View::fetch(&state.view.url, &self.0.master, call_deadline(context, READ_TIMEOUT)).await?;
             if view.master.number(DOWN_AFTER) == ours_ms {
-                send(context, &state.view.url, &self.set_down_after(former_ms)).await?;
+                send(context, &state.view.url, &self.set_option(DOWN_AFTER, former_ms)).await?;
             }
         }
         if let Some(priority) = overrides.priority {
@@ -342,7 +401,7 @@ impl TryAction for Promote {
         {
             findings.push(Question::Promotable.mark(Finding::from_problem("Sentinel", Aspect::Permitted, refusal)));
         }
-        if let Ok(Some(refusal)) = refusal_of_sentinels(&target, deadline).await {
+        if let Ok(Some(refusal)) = refusal_of_sentinels(&target, &PROMOTION_COMMANDS, deadline).await {
             findings.push(Question::Promotable.mark(Finding::not_ready(name, Aspect::Permitted, refusal)));
         }
         Ok(findings)
@@ -375,10 +434,11 @@ impl TryAction for Promote {
         }
         let mut overrides = Overrides::default();
         let result = self.fail_over(context, &state, &mut overrides).await;
-        let restored = self.restore(context, &state, &overrides).await;
+        let restored = self.restore(context, &state, &mut overrides).await;
         result?;
         if let Err(error) = restored {
-            evidence += &format!("; set `replica-priority` and `{DOWN_AFTER}` back by hand: {error}");
+            evidence +=
+                &format!("; set `replica-priority`, `{DOWN_AFTER}` and `{FAILOVER_TIMEOUT}` back by hand: {error}");
         }
         let note = store_epoch(context, &state.target.url).await;
         evidence += &note.unwrap_or_else(|error| format!("; the epoch could not be stored: {error}"));
