@@ -3,6 +3,7 @@
 pub mod api_call;
 pub mod arc;
 pub mod autoscaling;
+mod busy;
 pub mod client;
 pub mod cloudwatch;
 mod consistency;

@@ -19,6 +19,8 @@ from settings import LOCK, later
 ACCOUNT = "123456789012"
 # Global datastores by id; they belong to no region.
 GLOBALS = {}
+# The ids of those whose promotion has not ended.
+PROMOTING = set()
 
 
 class InvalidState(ElastiCacheException):
@@ -150,22 +152,25 @@ def describe_global(self):
 def failover_global(self):
     """APIReference/API_FailoverGlobalReplicationGroup.html: PrimaryRegion and PrimaryReplicationGroupId;
     errors GlobalReplicationGroupNotFoundFault, InvalidGlobalReplicationGroupState,
-    InvalidParameterValue. `modifying` meanwhile."""
+    InvalidParameterValue. `modifying` meanwhile. dg/Redis-Global-Datastores-Console.html: a promotion need not
+    wait for another modification."""
     found = global_of(self)
     wanted = (self._get_param("PrimaryRegion"), self._get_param("PrimaryReplicationGroupId"))
     place = lambda m: (m["ReplicationGroupRegion"], m["ReplicationGroupId"])  # noqa: E731
-    if found["Status"] == "modifying":
+    if found["GlobalReplicationGroupId"] in PROMOTING:
         raise InvalidState("InvalidGlobalReplicationGroupState", "It is being modified.")
     chosen = next((m for m in found["Members"] if place(m) == wanted), None)
     if chosen is None or chosen["Role"] == "PRIMARY":
         raise InvalidParameterValueException("This is not a secondary replication group.")
-    found["Status"] = "modifying"
+    former_status, found["Status"] = found["Status"], "modifying"
+    PROMOTING.add(found["GlobalReplicationGroupId"])
 
     def finish():
         with LOCK:
             for member in found["Members"]:
                 member["Role"] = "PRIMARY" if place(member) == wanted else "SECONDARY"
-            found["Status"] = "available"
+            found["Status"] = former_status
+            PROMOTING.discard(found["GlobalReplicationGroupId"])
 
     later("elasticache_global", finish)
     return ActionResult({"GlobalReplicationGroup": found})
@@ -190,9 +195,11 @@ def set_global(id, members):
 
 
 def set_status(region, id, status):
-    """Puts a replication group or a cache cluster into any status."""
+    """Puts a global datastore, a replication group or a cache cluster into any status."""
     backend = elasticache_backends[ACCOUNT][region]
-    if id in backend.replication_groups:
+    if id in GLOBALS:
+        GLOBALS[id]["Status"] = status
+    elif id in backend.replication_groups:
         backend.replication_groups[id].status = status
     else:
         backend.cache_clusters[id].cache_cluster_status = status

@@ -11,6 +11,7 @@ use super::membership::fetch_group;
 use super::status::is_serving;
 use crate::aws;
 use crate::aws::PHASE_TIMEOUT;
+use crate::aws::busy::{may_ask_while_busy, note_attempt};
 use crate::aws::consistency::LATE_START;
 use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure};
@@ -99,7 +100,7 @@ impl Failover {
         }
     }
 
-    /// Fails if AWS would refuse the failover.
+    /// Fails if the failover is impossible, or could do harm now.
     fn check_preconditions(&self, group: &GroupState) -> Result<(), Failure> {
         let name = &self.params.replication_group;
         match (&self.direction, group.automatic_failover) {
@@ -115,36 +116,15 @@ impl Failover {
             _ if matches!(group.status.as_str(), "deleting" | "create-failed") => {
                 Err(Failure::refused(format!("{name} is {}", group.status)))
             }
-            _ if group.status != "available" => {
+            // That may be ElastiCache's own failover, which a second one would undo.
+            (Direction::From(_), _) if group.status == "modifying" => {
                 Err(Failure::retryable(format!("{name} is {}; it must be available first", group.status)))
             }
             _ => Ok(()),
         }
     }
-}
 
-impl TryAction for Failover {
-    async fn warm(&self) {
-        aws::warm(&self.clients, &self.params.region, aws_sdk_elasticache::Client::new).await;
-    }
-
-    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
-        let group = self.fetch_group(call_deadline(context, PHASE_TIMEOUT)).await?;
-        let evidence =
-            format!("{} is {}, and its primary is {}", self.params.replication_group, group.status, group.primary);
-        if self.has_failed_over(&group) {
-            return Ok(if is_serving(&group.status) {
-                Observed::Done { evidence }
-            } else {
-                Observed::InProgress { evidence }
-            });
-        }
-        // An operation in progress may be this step's. Its outcome is observed once it finishes.
-        self.check_preconditions(&group)?;
-        Ok(Observed::NotDone { evidence, before: serde_json::json!({ "primary": group.primary }) })
-    }
-
-    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+    async fn request(&self, context: &ActionContext) -> ActionResult<Applied> {
         let deadline = call_deadline(context, PHASE_TIMEOUT);
         let name = &self.params.replication_group;
 
@@ -175,6 +155,34 @@ impl TryAction for Failover {
             }
         }
         Ok(Applied::Accepted { evidence: format!("ElastiCache accepted the failover of {name}") })
+    }
+}
+
+impl TryAction for Failover {
+    async fn warm(&self) {
+        aws::warm(&self.clients, &self.params.region, aws_sdk_elasticache::Client::new).await;
+    }
+
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        let group = self.fetch_group(call_deadline(context, PHASE_TIMEOUT)).await?;
+        let evidence =
+            format!("{} is {}, and its primary is {}", self.params.replication_group, group.status, group.primary);
+        if self.has_failed_over(&group) {
+            return Ok(if is_serving(&group.status) {
+                Observed::Done { evidence }
+            } else {
+                Observed::InProgress { evidence }
+            });
+        }
+        self.check_preconditions(&group)?;
+        if group.status != "available" && !may_ask_while_busy(&self.clients, context) {
+            return Ok(Observed::Unknown { reason: format!("{evidence}; that must finish first") });
+        }
+        Ok(Observed::NotDone { evidence, before: serde_json::json!({ "primary": group.primary }) })
+    }
+
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+        note_attempt(&self.clients, context, self.request(context).await)
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {

@@ -7,10 +7,11 @@ use aws_sdk_elasticache::types::GlobalReplicationGroup;
 use serde_json::Value;
 
 use super::ElasticacheFailoverGlobal;
-use super::membership::fetch_datastore;
-use super::status::is_settled;
+use super::membership::{fetch_datastore, fetch_group};
+use super::status::{is_serving, is_settled};
 use crate::aws;
 use crate::aws::PHASE_TIMEOUT;
+use crate::aws::busy::{may_ask_while_busy, note_attempt};
 use crate::aws::consistency::STALE_READ;
 use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure};
@@ -30,6 +31,8 @@ struct GlobalState {
     status: String,
     primary: String,
     is_promoted: bool,
+    /// True while the secondary joins or leaves. It may then lack most of the data.
+    is_incomplete: bool,
 }
 
 impl FailoverGlobal {
@@ -41,6 +44,13 @@ impl FailoverGlobal {
     async fn fetch_global(&self, deadline: Instant) -> Result<GlobalState, Failure> {
         let name = &self.params.global_replication_group;
         self.global_state(&fetch_datastore(&self.clients, &self.params.region, name, deadline).await?)
+    }
+
+    /// True if the replication group itself serves. A modification of the datastore may not end while a region is lost.
+    async fn is_group_serving(&self, context: &ActionContext) -> bool {
+        let ElasticacheFailoverGlobal { region, replication_group, .. } = &self.params;
+        let group = fetch_group(&self.clients, region, replication_group, call_deadline(context, PHASE_TIMEOUT)).await;
+        group.is_ok_and(|group| group.status().is_some_and(is_serving))
     }
 
     fn global_state(&self, datastore: &GlobalReplicationGroup) -> Result<GlobalState, Failure> {
@@ -71,35 +81,13 @@ impl FailoverGlobal {
                 },
             ),
             is_promoted: target.role().is_some_and(|role| role.eq_ignore_ascii_case("primary")),
-        })
-    }
-}
-
-impl TryAction for FailoverGlobal {
-    async fn warm(&self) {
-        aws::warm(&self.clients, &self.params.region, aws_sdk_elasticache::Client::new).await;
-    }
-
-    async fn try_ready(&self, ready: &ReadyContext) -> Result<Vec<Finding>, Finding> {
-        let observed = self.try_observe(&ready.context).await.unwrap_or_else(ActionError::into_observed);
-        Ok(vec![Question::Promotable.mark(Finding::from_observed(&ready.subject, observed))])
-    }
-
-    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
-        let GlobalState { status, primary, is_promoted } =
-            self.fetch_global(call_deadline(context, PHASE_TIMEOUT)).await?;
-        let evidence = format!("{} is {status}, and its primary is {primary}", self.params.global_replication_group);
-        Ok(match status.as_str() {
-            _ if is_promoted && is_settled(&status) => Observed::Done { evidence },
-            _ if is_promoted => Observed::InProgress { evidence },
-            "deleting" | "deleted" => Observed::Impossible { reason: evidence },
-            // AWS refuses a failover while the status is `modifying`: this or another one is in progress.
-            "modifying" | "creating" => Observed::Unknown { reason: format!("{evidence}; that must finish first") },
-            _ => Observed::NotDone { evidence, before: serde_json::json!({ "primary": primary }) },
+            is_incomplete: target.status().is_some_and(|status| {
+                ["creating", "associating", "disassociating"].iter().any(|word| status.eq_ignore_ascii_case(word))
+            }),
         })
     }
 
-    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+    async fn request(&self, context: &ActionContext) -> ActionResult<Applied> {
         let deadline = call_deadline(context, PHASE_TIMEOUT);
         let ElasticacheFailoverGlobal { region, global_replication_group, replication_group, .. } = &self.params;
 
@@ -119,12 +107,44 @@ impl TryAction for FailoverGlobal {
             evidence: format!("ElastiCache accepted the failover of {global_replication_group} to {replication_group}"),
         })
     }
+}
 
-    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        let GlobalState { status, primary, is_promoted } =
+impl TryAction for FailoverGlobal {
+    async fn warm(&self) {
+        aws::warm(&self.clients, &self.params.region, aws_sdk_elasticache::Client::new).await;
+    }
+
+    async fn try_ready(&self, ready: &ReadyContext) -> Result<Vec<Finding>, Finding> {
+        let observed = self.try_observe(&ready.context).await.unwrap_or_else(ActionError::into_observed);
+        Ok(vec![Question::Promotable.mark(Finding::from_observed(&ready.subject, observed))])
+    }
+
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        let GlobalState { status, primary, is_promoted, is_incomplete } =
             self.fetch_global(call_deadline(context, PHASE_TIMEOUT)).await?;
         let evidence = format!("{} is {status}, and its primary is {primary}", self.params.global_replication_group);
-        Ok(if is_promoted && is_settled(&status) {
+        Ok(match status.as_str() {
+            _ if is_promoted && is_settled(&status) => Observed::Done { evidence },
+            _ if is_promoted => Observed::InProgress { evidence },
+            "deleting" | "deleted" => Observed::Impossible { reason: evidence },
+            // AWS's guide lets a promotion begin during another modification, though the API lists a fault for it.
+            "modifying" if !is_incomplete && may_ask_while_busy(&self.clients, context) => {
+                Observed::NotDone { evidence, before: serde_json::json!({ "primary": primary }) }
+            }
+            "modifying" | "creating" => Observed::Unknown { reason: format!("{evidence}; that must finish first") },
+            _ => Observed::NotDone { evidence, before: serde_json::json!({ "primary": primary }) },
+        })
+    }
+
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+        note_attempt(&self.clients, context, self.request(context).await)
+    }
+
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        let GlobalState { status, primary, is_promoted, .. } =
+            self.fetch_global(call_deadline(context, PHASE_TIMEOUT)).await?;
+        let evidence = format!("{} is {status}, and its primary is {primary}", self.params.global_replication_group);
+        Ok(if is_promoted && (is_settled(&status) || self.is_group_serving(context).await) {
             Verified::yes(evidence)
         } else if is_settled(&status) {
             context.not_under_way(evidence, STALE_READ)

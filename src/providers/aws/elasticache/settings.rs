@@ -164,8 +164,8 @@ impl Parameters for ElasticacheFailover {
 }
 
 /// `elasticache.failover_global` promotes a secondary replication group of a global datastore. Done when the
-/// replication group has the role `PRIMARY` and the global datastore is `available` or `primary-only`. Data that was
-/// not replicated yet is lost.
+/// replication group has the role `PRIMARY`, and it or the global datastore is available. Data that was not replicated
+/// yet is lost. The promotion is also requested while the datastore is being modified.
 /// <https://docs.aws.amazon.com/AmazonElastiCache/latest/APIReference/API_FailoverGlobalReplicationGroup.html>
 ///
 /// Not guaranteed: that the secondary has all data, or that the old primary stops accepting writes while its region is
@@ -197,6 +197,8 @@ impl RequiredPermissions for ElasticacheFailoverGlobal {
     const NEEDS: &'static [Requirement<Self>] = &[
         Requirement::aws(&["elasticache:DescribeGlobalReplicationGroups"], |params| params.arns()[..1].to_vec()),
         Requirement::aws(&["elasticache:FailoverGlobalReplicationGroup"], Self::arns),
+        Requirement::aws(&["elasticache:DescribeReplicationGroups"], |params: &Self| params.arns()[1..].to_vec())
+            .optional("to end while the datastore is still being modified"),
     ];
 }
 

@@ -101,11 +101,15 @@ async fn failover_method_must_match_replication_group() -> Result<()> {
     }
     moto.set_elasticache_status(EAST, "cache", "snapshotting").await?;
     let action = failover_action(&clients, json!({ "from": "cache-001" }));
+    ensure!(expect_refused(action.apply().await, true)?.contains("InvalidReplicationGroupState"));
+    expect_not_done(action.observe().await)?;
+    // This may be ElastiCache's own failover.
+    moto.set_elasticache_status(EAST, "cache", "modifying").await?;
     expect_unobservable(action.observe().await)?;
     expect_refused(action.apply().await, true)?;
     moto.set_elasticache_status(EAST, "cache", "available").await?;
     action.overtaken().apply().await.expect_err("the epoch was overtaken");
-    ensure!(moto.calls_of("TestFailover").await?.is_empty(), "a failover was asked for");
+    assert_eq!(moto.calls_of("TestFailover").await?.len(), 1, "only while it took a snapshot");
     let (moto, clients) = setup_cache(false).await?;
     let reason = expect_impossible(failover_action(&clients, json!({ "from": "cache-001" })).observe().await)?;
     ensure!(reason.contains("automatic failover of cache is disabled"), "{reason}");
@@ -181,5 +185,20 @@ async fn global_datastore_fails_over_once() -> Result<()> {
     assert_eq!(primary[0]["ReplicationGroupId"], "cache-west");
     expect_impossible(failover_to("ldgnf-cache", "other").observe().await)?;
     expect_impossible(failover_to("none", "cache-west").observe().await)?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn global_datastore_is_promoted_during_a_modification_that_does_not_end() -> Result<()> {
+    let (moto, clients) = setup_cache(true).await?;
+    moto.create_global_datastore("ldgnf-cache", &[("eu-west-1", "cache-eu"), (EAST, "cache")]).await?;
+    moto.set_elasticache_status(EAST, "ldgnf-cache", "modifying").await?;
+    let params = json!({ "region": EAST, "global_replication_group": "ldgnf-cache", "replication_group": "cache" });
+    let mut action = ActionUnderTest::new("elasticache.failover_global", params, &clients);
+    action.context.attempt = 0;
+    expect_not_done(action.observe().await)?;
+    action.context.attempt = 1;
+    expect_accepted(action.apply().await)?;
+    ensure!(action.verify().await?.contains("is modifying, and its primary is cache in"));
     Ok(())
 }

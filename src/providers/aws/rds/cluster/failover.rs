@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::aws;
 use crate::aws::PHASE_TIMEOUT;
+use crate::aws::busy::{may_ask_while_busy, note_attempt};
 use crate::aws::consistency::LATE_START;
 use crate::aws::rds::RdsFailoverCluster;
 use crate::aws::rds::api::{fetch_cluster, paced_client, verify_serving};
@@ -74,32 +75,8 @@ impl FailoverCluster {
         let writer = db_cluster.db_cluster_members().iter().find(|member| member.is_cluster_writer() == Some(true));
         writer.and_then(|member| member.db_instance_identifier()).unwrap_or("none")
     }
-}
 
-impl TryAction for FailoverCluster {
-    async fn warm(&self) {
-        aws::warm(&self.clients, &self.params.region, aws_sdk_rds::Client::new).await;
-    }
-
-    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
-        let db_cluster = self.fetch_and_check(call_deadline(context, PHASE_TIMEOUT)).await?;
-        let writer = self.writer(&db_cluster);
-        let evidence =
-            format!("{} is {}, and its writer is {writer}", self.params.cluster, cluster_status(&db_cluster));
-        Ok(match (self.has_failed_over(context, &db_cluster), cluster_status(&db_cluster)) {
-            (true, status) if is_serving(status) => Observed::Done { evidence },
-            (true, _) => Observed::InProgress { evidence },
-            (false, "available") => {
-                check_epoch(context, &self.params.cluster, db_cluster.tag_list())?;
-                Observed::NotDone { evidence, before: serde_json::json!({ "writer": writer }) }
-            }
-            // A failover in progress may be this step's, or one that AWS started to another instance. Its outcome is
-            // observed once it finishes.
-            (false, _) => Observed::Unknown { reason: format!("{evidence}; that must finish first") },
-        })
-    }
-
-    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+    async fn request(&self, context: &ActionContext) -> ActionResult<Applied> {
         let deadline = call_deadline(context, PHASE_TIMEOUT);
 
         let db_cluster = self.fetch_and_check(deadline).await?;
@@ -132,6 +109,36 @@ impl TryAction for FailoverCluster {
                 target.unwrap_or("another instance")
             ),
         })
+    }
+}
+
+impl TryAction for FailoverCluster {
+    async fn warm(&self) {
+        aws::warm(&self.clients, &self.params.region, aws_sdk_rds::Client::new).await;
+    }
+
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        let db_cluster = self.fetch_and_check(call_deadline(context, PHASE_TIMEOUT)).await?;
+        let writer = self.writer(&db_cluster);
+        let evidence =
+            format!("{} is {}, and its writer is {writer}", self.params.cluster, cluster_status(&db_cluster));
+        Ok(match (self.has_failed_over(context, &db_cluster), cluster_status(&db_cluster)) {
+            (true, status) if is_serving(status) => Observed::Done { evidence },
+            (true, _) => Observed::InProgress { evidence },
+            (false, status)
+                if status == "available" || (is_serving(status) && may_ask_while_busy(&self.clients, context)) =>
+            {
+                check_epoch(context, &self.params.cluster, db_cluster.tag_list())?;
+                Observed::NotDone { evidence, before: serde_json::json!({ "writer": writer }) }
+            }
+            // A failover in progress may be this step's, or one that AWS started to another instance. Its outcome is
+            // observed once it finishes.
+            (false, _) => Observed::Unknown { reason: format!("{evidence}; that must finish first") },
+        })
+    }
+
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+        note_attempt(&self.clients, context, self.request(context).await)
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {

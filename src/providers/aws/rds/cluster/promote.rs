@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::aws;
 use crate::aws::PHASE_TIMEOUT;
+use crate::aws::busy::{may_ask_while_busy, note_attempt};
 use crate::aws::consistency::LATE_START;
 use crate::aws::rds::RdsPromoteCluster;
 use crate::aws::rds::api::{fetch_cluster, paced_client, verify_serving};
@@ -69,6 +70,32 @@ impl PromoteCluster {
             upstream.unwrap_or("no cluster")
         )
     }
+
+    async fn request(&self, context: &ActionContext) -> ActionResult<Applied> {
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
+        let ((db_cluster, upstream), client) = tokio::try_join!(
+            self.fetch_state(context, deadline),
+            paced_client(&self.clients, &self.params.region, deadline)
+        )?;
+        if upstream.is_none() {
+            return Err(Failure::retryable(self.describe(&db_cluster, None)).into());
+        }
+        let tag_note =
+            tag_epoch(context, &client, db_cluster.db_cluster_arn(), db_cluster.tag_list(), deadline).await?;
+        if let Some(global) = &self.params.global_cluster {
+            let request = client
+                .remove_from_global_cluster()
+                .global_cluster_identifier(global)
+                .set_db_cluster_identifier(db_cluster.db_cluster_arn);
+            let permit = context.acquire_permit()?;
+            aws::write(permit, "rds RemoveFromGlobalCluster", deadline, request.send()).await?;
+        } else {
+            let request = client.promote_read_replica_db_cluster().db_cluster_identifier(&self.params.cluster);
+            let permit = context.acquire_permit()?;
+            aws::write(permit, "rds PromoteReadReplicaDBCluster", deadline, request.send()).await?;
+        }
+        Ok(Applied::Accepted { evidence: format!("RDS is promoting {}{tag_note}", self.params.cluster) })
+    }
 }
 
 impl TryAction for PromoteCluster {
@@ -94,34 +121,20 @@ impl TryAction for PromoteCluster {
                     None => Observed::NotDone { evidence, before: Value::Null },
                 }
             }
+            // A new cluster may lack data.
+            (Some(_), status)
+                if status != "creating"
+                    && may_ask_while_busy(&self.clients, context)
+                    && Replication::from_cluster(&db_cluster).promotion_blocker(&self.params.cluster).is_none() =>
+            {
+                Observed::NotDone { evidence, before: Value::Null }
+            }
             (Some(_), _) => Observed::Unknown { reason: format!("{evidence}; it must be available first") },
         })
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        let deadline = call_deadline(context, PHASE_TIMEOUT);
-        let ((db_cluster, upstream), client) = tokio::try_join!(
-            self.fetch_state(context, deadline),
-            paced_client(&self.clients, &self.params.region, deadline)
-        )?;
-        if upstream.is_none() {
-            return Err(Failure::retryable(self.describe(&db_cluster, None)).into());
-        }
-        let tag_note =
-            tag_epoch(context, &client, db_cluster.db_cluster_arn(), db_cluster.tag_list(), deadline).await?;
-        if let Some(global) = &self.params.global_cluster {
-            let request = client
-                .remove_from_global_cluster()
-                .global_cluster_identifier(global)
-                .set_db_cluster_identifier(db_cluster.db_cluster_arn);
-            let permit = context.acquire_permit()?;
-            aws::write(permit, "rds RemoveFromGlobalCluster", deadline, request.send()).await?;
-        } else {
-            let request = client.promote_read_replica_db_cluster().db_cluster_identifier(&self.params.cluster);
-            let permit = context.acquire_permit()?;
-            aws::write(permit, "rds PromoteReadReplicaDBCluster", deadline, request.send()).await?;
-        }
-        Ok(Applied::Accepted { evidence: format!("RDS is promoting {}{tag_note}", self.params.cluster) })
+        note_attempt(&self.clients, context, self.request(context).await)
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {

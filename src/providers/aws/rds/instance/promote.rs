@@ -10,6 +10,7 @@ use super::fence::{Fence, is_fenced};
 use super::primary::Primary;
 use crate::aws;
 use crate::aws::PHASE_TIMEOUT;
+use crate::aws::busy::{may_ask_while_busy, note_attempt};
 use crate::aws::consistency::LATE_START;
 use crate::aws::rds::api::{fetch_instance, find_instance, paced_client};
 use crate::aws::rds::status::{
@@ -169,6 +170,42 @@ impl PromoteReadReplica {
         let found = find_instance(&self.clients, region, name, call_deadline(context, FORMER_PRIMARY_TIMEOUT)).await;
         !matches!(found, Ok(Some(former)) if replication_source(&former).is_some())
     }
+
+    async fn request(&self, context: &ActionContext) -> ActionResult<Applied> {
+        let (name, deadline) = (&self.params.instance, call_deadline(context, PHASE_TIMEOUT));
+
+        // Another instance may have taken the name since the observation.
+        let db_instance = self.fetch(context).await?;
+        if let Some(fence) = self.fence_to_lift(context, &db_instance).await? {
+            return Ok(Applied::Accepted { evidence: fence.remove_fence(context).await? });
+        }
+        let source = replication_source(&db_instance)
+            .ok_or_else(|| Failure::retryable(format!("{name} is no longer a replica")))?;
+        self.check_promotable(context, &db_instance, source).map_err(|refusal| {
+            // A promotion in progress also ends replication, so leave the decision to the next observation.
+            if is_serving(instance_status(&db_instance)) { refusal } else { Failure::retryable(refusal.reason) }
+        })?;
+        // Without a retention period, RDS would keep backups for one day.
+        let mut retention = backup_retention(&db_instance);
+        if let Some(primary) = self.primary_of(&db_instance) {
+            retention = retention.max(primary.retention(context).await);
+        }
+        let client = paced_client(&self.clients, &self.params.region, deadline).await?;
+        let note = tag_epoch(context, &client, db_instance.db_instance_arn(), db_instance.tag_list(), deadline).await?;
+        let client = paced_client(&self.clients, &self.params.region, deadline).await?;
+        let (operation, updated) = if self.method == Method::Promotion {
+            let request = client.promote_read_replica().db_instance_identifier(name);
+            let request = request.set_backup_retention_period(retention);
+            let permit = context.acquire_permit()?;
+            ("promotion", aws::write(permit, "rds PromoteReadReplica", deadline, request.send()).await?.db_instance)
+        } else {
+            let request = client.switchover_read_replica().db_instance_identifier(name);
+            let permit = context.acquire_permit()?;
+            ("switchover", aws::write(permit, "rds SwitchoverReadReplica", deadline, request.send()).await?.db_instance)
+        };
+        let status = updated.as_ref().map_or("unknown", instance_status);
+        Ok(Applied::Accepted { evidence: format!("RDS accepted the {operation}; {name} is {status}{note}") })
+    }
 }
 
 impl TryAction for PromoteReadReplica {
@@ -207,7 +244,7 @@ impl TryAction for PromoteReadReplica {
         if self.fence_to_lift(context, &db_instance).await?.is_some() {
             check_epoch(context, name, db_instance.tag_list())?;
             let evidence = format!("{name} is fenced and is {status}");
-            return Ok(if is_serving(status) {
+            return Ok(if is_serving(status) || may_ask_while_busy(&self.clients, context) {
                 Observed::NotDone { evidence, before: Value::Null }
             } else {
                 Observed::Unknown { reason: format!("{evidence}; that must finish first") }
@@ -233,8 +270,15 @@ impl TryAction for PromoteReadReplica {
         if status == "promoting" {
             return Ok(Observed::InProgress { evidence });
         }
-        // RDS does not report what is being modified. It may be this promotion, which also ends replication.
-        if !is_serving(status) || status == "backing-up" {
+        // A new replica lacks data, and a switchover would stop a healthy primary. If replication has ended, the change
+        // may be somebody else's promotion.
+        let is_worth_asking = || {
+            self.method == Method::Promotion
+                && status != "creating"
+                && may_ask_while_busy(&self.clients, context)
+                && self.check_promotable(context, &db_instance, source).is_ok()
+        };
+        if (!is_serving(status) || status == "backing-up") && !is_worth_asking() {
             return Ok(Observed::Unknown { reason: format!("{evidence}; that must finish first") });
         }
         self.check_promotable(context, &db_instance, source)?;
@@ -242,39 +286,7 @@ impl TryAction for PromoteReadReplica {
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        let (name, deadline) = (&self.params.instance, call_deadline(context, PHASE_TIMEOUT));
-
-        // Another instance may have taken the name since the observation.
-        let db_instance = self.fetch(context).await?;
-        if let Some(fence) = self.fence_to_lift(context, &db_instance).await? {
-            return Ok(Applied::Accepted { evidence: fence.remove_fence(context).await? });
-        }
-        let source = replication_source(&db_instance)
-            .ok_or_else(|| Failure::retryable(format!("{name} is no longer a replica")))?;
-        self.check_promotable(context, &db_instance, source).map_err(|refusal| {
-            // A promotion in progress also ends replication, so leave the decision to the next observation.
-            if is_serving(instance_status(&db_instance)) { refusal } else { Failure::retryable(refusal.reason) }
-        })?;
-        // Without a retention period, RDS would keep backups for one day.
-        let mut retention = backup_retention(&db_instance);
-        if let Some(primary) = self.primary_of(&db_instance) {
-            retention = retention.max(primary.retention(context).await);
-        }
-        let client = paced_client(&self.clients, &self.params.region, deadline).await?;
-        let note = tag_epoch(context, &client, db_instance.db_instance_arn(), db_instance.tag_list(), deadline).await?;
-        let client = paced_client(&self.clients, &self.params.region, deadline).await?;
-        let (operation, updated) = if self.method == Method::Promotion {
-            let request = client.promote_read_replica().db_instance_identifier(name);
-            let request = request.set_backup_retention_period(retention);
-            let permit = context.acquire_permit()?;
-            ("promotion", aws::write(permit, "rds PromoteReadReplica", deadline, request.send()).await?.db_instance)
-        } else {
-            let request = client.switchover_read_replica().db_instance_identifier(name);
-            let permit = context.acquire_permit()?;
-            ("switchover", aws::write(permit, "rds SwitchoverReadReplica", deadline, request.send()).await?.db_instance)
-        };
-        let status = updated.as_ref().map_or("unknown", instance_status);
-        Ok(Applied::Accepted { evidence: format!("RDS accepted the {operation}; {name} is {status}{note}") })
+        note_attempt(&self.clients, context, self.request(context).await)
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {

@@ -22,6 +22,8 @@ use crate::sdk::retention::{Backups, KEPT, keep_backup};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, TryAction};
 use model::{Applied, Observed, Verified};
 
+const FAILED: &str = "failed";
+
 /// Takes a snapshot.
 pub(crate) struct Snapshot {
     pub(crate) params: RdsSnapshot,
@@ -29,8 +31,10 @@ pub(crate) struct Snapshot {
 }
 
 struct Listing {
-    /// The status of this step's snapshot, if it exists.
-    status: Option<String>,
+    /// The identifier and the status of this step's newest snapshot, if it has one.
+    own: Option<(String, String)>,
+    /// The identifier for a new one. A failed snapshot keeps its own, so each retry needs another.
+    next_name: String,
     backups: Backups,
 }
 
@@ -61,7 +65,16 @@ impl Snapshot {
 
     async fn list(&self, context: &ActionContext) -> Result<Listing, Failure> {
         let (snapshots, name) = (self.fetch_snapshots(context).await?, self.name(context));
-        let own = snapshots.iter().find(|snapshot| snapshot.db_snapshot_identifier() == Some(&name));
+        let (mut own, mut next_name) = (None, name.clone());
+        for retry in 1.. {
+            let found = snapshots.iter().find(|snapshot| snapshot.db_snapshot_identifier() == Some(&next_name));
+            let Some(status) = found.map(|snapshot| snapshot.status().unwrap_or("unknown")) else { break };
+            own = Some((next_name.clone(), status.to_owned()));
+            if status != FAILED {
+                break;
+            }
+            next_name = format!("{name}-retry-{retry}");
+        }
         let (prefix, step) =
             (self.params.prefix().to_lowercase(), new_tag(STEP_TAG, sanitize_tag(context.step.as_str())));
         let backups = snapshots
@@ -69,7 +82,7 @@ impl Snapshot {
             .filter(|snapshot| snapshot.status() == Some("available") && snapshot.tag_list().contains(&step))
             .filter_map(|snapshot| instance_data_time(snapshot).zip(snapshot.db_snapshot_identifier.clone()))
             .filter(|(_, name)| name.starts_with(&prefix));
-        Ok(Listing { status: own.map(|own| own.status().unwrap_or("unknown").to_owned()), backups: backups.collect() })
+        Ok(Listing { own, next_name, backups: backups.collect() })
     }
 
     /// Deletes what has expired beside the newest complete snapshot, which also makes room in the quota.
@@ -92,13 +105,13 @@ impl TryAction for Snapshot {
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
-        let Listing { status, backups } = self.list(context).await?;
-        if let Some(status) = status {
-            let evidence = format!("{} is {status}", self.name(context));
-            return Ok(if status == "available" {
-                Observed::Done { evidence }
-            } else {
-                Observed::InProgress { evidence }
+        let Listing { own, backups, .. } = self.list(context).await?;
+        if let Some((name, status)) = own {
+            let evidence = format!("{name} is {status}");
+            return Ok(match status.as_str() {
+                "available" => Observed::Done { evidence },
+                FAILED => Observed::Unsuccessful { reason: format!("the snapshot {name} has failed"), in_doubt: false },
+                _ => Observed::InProgress { evidence },
             });
         }
         let RdsSnapshot { region, instance, .. } = &self.params;
@@ -113,13 +126,13 @@ impl TryAction for Snapshot {
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+        let Listing { next_name: name, backups, .. } = self.list(context).await?;
         // A snapshot that cannot be deleted is no reason to go without a new one.
-        let deleted = match self.delete_expired(context, &self.list(context).await?.backups).await {
+        let deleted = match self.delete_expired(context, &backups).await {
             Ok(count) => format!("{count} expired snapshots were deleted"),
             Err(error) => format!("expired snapshots are left: {}", error.into_failure()?),
         };
-        let (instance, name, deadline) =
-            (&self.params.instance, self.name(context), call_deadline(context, PHASE_TIMEOUT));
+        let (instance, deadline) = (&self.params.instance, call_deadline(context, PHASE_TIMEOUT));
         let request = paced_client(&self.clients, &self.params.region, deadline).await?.create_db_snapshot();
         let request = request.db_instance_identifier(instance).db_snapshot_identifier(&name);
         let request = request.set_tags(Some(creation_tags(context, instance, &BTreeMap::new())));
@@ -133,15 +146,17 @@ impl TryAction for Snapshot {
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        let (Listing { status, backups }, name) = (self.list(context).await?, self.name(context));
-        Ok(match status.as_deref().unwrap_or("not listed") {
+        let Listing { own, next_name, backups } = self.list(context).await?;
+        let Some((name, status)) = own else {
+            return Ok(context.not_under_way(format!("{next_name} is not listed"), LATE_START));
+        };
+        Ok(match status.as_str() {
             "available" => {
                 let mut outputs = single_output("snapshot", &name);
                 outputs.insert(KEPT.name.into(), backups.describe());
                 Verified::Yes { evidence: format!("{name} is available; {}", backups.describe()), outputs }
             }
-            "failed" => Verified::Failed { reason: format!("the snapshot {name} has failed") },
-            _ if status.is_none() => context.not_under_way(format!("{name} is not listed"), LATE_START),
+            FAILED => Verified::Failed { reason: format!("the snapshot {name} has failed") },
             status => Verified::NotYet { evidence: format!("{name} is {status}") },
         })
     }

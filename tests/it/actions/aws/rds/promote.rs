@@ -107,8 +107,6 @@ async fn rejected_call_is_a_refusal() -> Result<()> {
     }
     // AWS itself refuses while the instance is in a transient state.
     moto.set_db_status(WEST, "shop-replica", "backing-up").await?;
-    let reason = expect_unobservable(action.observe().await)?;
-    ensure!(reason.contains("backing-up"), "{reason}");
     let reason = expect_refused(action.apply().await, true)?;
     ensure!(reason.contains("InvalidDBInstanceState"), "{reason}");
     ensure!(moto.calls_of(PROMOTE).await?.iter().all(|call| !call.executed), "a refused call was carried out");
@@ -131,16 +129,19 @@ async fn unknown_outcome_is_resolved_by_observation() -> Result<()> {
     Ok(())
 }
 
-/// During an unrelated modification, the promotion is not requested until the modification has finished.
+/// During an unrelated modification, RDS is asked again after each refusal. A replica that is being created is not.
 #[tokio::test]
-async fn busy_replica_is_promoted_once_available() -> Result<()> {
-    let (moto, action) = setup_replica().await?;
-    for status in ["modifying", "rebooting", "maintenance", "upgrading"] {
+async fn busy_replica_is_asked_until_it_is_promoted() -> Result<()> {
+    let (moto, mut action) = setup_replica().await?;
+    action.context.attempt = 0;
+    moto.set_db_status(WEST, "shop-replica", "creating").await?;
+    ensure!(expect_unobservable(action.observe().await)?.contains("creating"));
+    for status in ["modifying", "rebooting", "maintenance", "backing-up"] {
         moto.set_db_status(WEST, "shop-replica", status).await?;
-        let reason = expect_unobservable(action.observe().await)?;
-        ensure!(reason.contains(status), "{reason}");
+        expect_not_done(action.observe().await)?;
+        action.context.attempt += 1;
+        ensure!(expect_refused(action.apply().await, true)?.contains("InvalidDBInstanceState"));
     }
-    ensure!(moto.calls_of(PROMOTE).await?.is_empty(), "a promotion was asked for");
     moto.set_db_status(WEST, "shop-replica", "available").await?;
     action.run().await?;
     expect_done(action.observe().await)?;

@@ -292,3 +292,18 @@ async fn snapshots_are_taken_and_only_own_ones_expire() -> Result<()> {
     assert_eq!(jiff::Timestamp::now().duration_since(taken).as_hours(), 0);
     Ok(())
 }
+
+#[tokio::test]
+async fn failed_snapshot_is_retried_under_another_name() -> Result<()> {
+    let moto = Moto::start().await?;
+    moto.create_db(EAST, "shop").await?;
+    let step =
+        ActionUnderTest::new("rds.snapshot", json!({ "region": EAST, "instance": "shop" }), &aws_clients(moto.port()));
+    step.run().await?;
+    let first = step.verify_with_outputs().await?.1["snapshot"].clone();
+    moto.set_snapshot_status(EAST, &first, "failed").await?;
+    ensure!(matches!(step.observe().await, Observed::Unsuccessful { in_doubt: false, .. }));
+    expect_accepted(step.apply().await)?;
+    assert_eq!(step.verify_with_outputs().await?.1["snapshot"], format!("{first}-retry-1"));
+    Ok(())
+}
