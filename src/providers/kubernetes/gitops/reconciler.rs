@@ -18,7 +18,7 @@ use crate::kubernetes::api::object::{ObjectRef, value_at};
 use crate::kubernetes::pods::controller;
 use crate::kubernetes::settings::Controller;
 use crate::sdk::clients::{Failure, FailureKind};
-use crate::sdk::readiness::{OUTLASTS_DEPLOY, SERVICE_RULE, acceptable_finding};
+use crate::sdk::readiness::{NOT_PROVED, OUTLASTS_DEPLOY, SERVICE_RULE, acceptable_finding};
 use model::{Aspect, Finding};
 
 pub(crate) async fn fetch_reconciler(
@@ -93,7 +93,7 @@ fn predict_drift(kind: Controller, reconciler: &DynamicObject, object: &DynamicO
     } else if kind == Controller::HELM_RELEASE {
         flux::helm_drift(reconciler, object, field)
     } else {
-        Drift::Reverted
+        flux::kustomization_drift(reconciler, object, field)
     }
 }
 
@@ -128,14 +128,26 @@ pub(crate) async fn check_revert(
     if reconciler.metadata.uid.is_some() && reconciler.metadata.uid == object.metadata.uid {
         return None;
     }
+    let is_unproved = |field: &str| kind == Controller::HELM_RELEASE && flux::is_chart_unknown(object, field);
     let (worst, field) = fields
         .iter()
         .rev()
         .map(|field| (predict_drift(kind, &reconciler, object, field), field))
-        .max_by_key(|(drift, _)| *drift)?;
+        .max_by_key(|(drift, field)| (*drift != Drift::Kept && !is_unproved(field), *drift))?;
     let subject_field = describe(field);
     Some(match worst {
         Drift::Kept => Finding::ready(subject, Aspect::Serves),
+        Drift::RevertedByNextDeploy if is_unproved(field) => {
+            let remark = format!("its next deploy may undo a move: keep `spec.{field}` out of the chart");
+            let finding = Finding::ready(subject, Aspect::Serves).with_measurement("remark", remark);
+            finding.with(SERVICE_RULE, OUTLASTS_DEPLOY)
+        }
+        Drift::Reverted if is_unproved(field) => {
+            let reason = format!(
+                "it would set {subject_field} back if the chart has it: list `/spec/{field}` in `driftDetection.ignore`"
+            );
+            Finding::ready(subject, Aspect::Serves).with_measurement(NOT_PROVED, reason)
+        }
         Drift::RevertedByNextSync => {
             let reason = format!(
                 "its next sync would set {subject_field} back: add the sync option `RespectIgnoreDifferences=true`, or {fix}"
