@@ -359,7 +359,11 @@ fn kubernetes_permissions_are_scoped_to_named_objects() {
             "create configmaps, delete pods, get configmaps, list pods",
         ),
         ("kubernetes.wait", json!({ "resource": "node/n1", "condition": "Ready" }), "get nodes/n1"),
-        ("velero.restore", json!({ "backup": "b" }), "create restores, get backups/b, get restores"),
+        (
+            "velero.restore",
+            json!({ "backup": "b" }),
+            "create restores, get backups/b, get backupstoragelocations, get restores",
+        ),
     ] {
         let describe = |permission: &KubernetesGrant| {
             let names: String = permission.names.iter().map(|name| format!("/{name}")).collect();

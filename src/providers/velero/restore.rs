@@ -11,12 +11,14 @@ use super::{Existing, VeleroRestore};
 use crate::kubernetes::api::cluster::{Cluster, MAX_LISTED_OBJECTS};
 use crate::kubernetes::api::markers;
 use crate::kubernetes::api::object::{ObjectRef, integer_at, resource, value_at};
+use crate::kubernetes::api::tries::{Tried, Tries};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, check_backup_age};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::failure::one_line;
-use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
+use crate::sdk::readiness::{NOT_PROVED, finding_from_failure};
+use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ParameterError, ReadyContext, TryAction};
 use crate::velero::client::{NewestBackup, SCHEDULE_LABEL};
-use model::{Applied, Observed, Outputs, Verified};
+use model::{Applied, Aspect, Finding, Observed, Outputs, Verified};
 
 /// Restores a Backup once per run.
 pub(super) struct Restore {
@@ -26,9 +28,20 @@ pub(super) struct Restore {
 
 /// The state of this step's Restore object.
 enum RestoreState {
-    Missing,
+    /// There is none yet, and it would have this name.
+    Missing(ObjectRef),
     Running(String),
-    Completed { backup: String, warnings: i64 },
+    Completed {
+        restore: ObjectRef,
+        backup: String,
+        warnings: i64,
+    },
+    /// Velero refused it before it changed anything, so another may be created under the name `next`.
+    Rejected {
+        reason: String,
+        next: ObjectRef,
+    },
+    /// It may have restored a part. A second one would skip those objects, and report success.
     Failed(String),
 }
 
@@ -48,18 +61,18 @@ impl Restore {
         Ok(Self { cluster: Cluster::new(params.cluster(), clients), params })
     }
 
-    /// Returns the Restore for this run and step. The deterministic name guarantees that there is only one.
-    fn restore_ref(&self, context: &ActionContext) -> ObjectRef {
-        ObjectRef::new(&self.params.namespace, &format!("failoverd-{}", markers::short_token(context)))
-    }
-
     async fn fetch_state(&self, context: &ActionContext, deadline: Instant) -> ActionResult<RestoreState> {
-        let object_ref = self.restore_ref(context);
-        let Some(object) = self.cluster.find(&velero_resource("Restore", "restores"), &object_ref, deadline).await?
-        else {
-            return Ok(RestoreState::Missing);
+        let tries = Tries {
+            cluster: &self.cluster,
+            resource: velero_resource("Restore", "restores"),
+            prefix: ObjectRef::new(&self.params.namespace, "failoverd"),
+            may_be_followed: |restore| value_at(restore, "/status/phase") == "FailedValidation",
         };
-        markers::check_owner(context, "Restore", &object)?;
+        let (object, next) = match tries.fetch(context, deadline).await? {
+            Tried::Nothing(first) => return Ok(RestoreState::Missing(first)),
+            Tried::Newest { object, next } => (object, next),
+        };
+        let object_ref = ObjectRef::from_object(&object);
         let backup = value_at(&object, "/spec/backupName").as_str().unwrap_or_default().to_owned();
         let phase = value_at(&object, "/status/phase").as_str().unwrap_or("New");
         Ok(match phase {
@@ -72,9 +85,17 @@ impl Restore {
                     "Restore {object_ref} restored nothing: Backup {backup} has no such objects"
                 ))
             }
-            "Completed" => RestoreState::Completed { backup, warnings: integer_at(&object, "/status/warnings") },
+            "Completed" => RestoreState::Completed {
+                restore: object_ref,
+                backup,
+                warnings: integer_at(&object, "/status/warnings"),
+            },
             "PartiallyFailed" | "Failed" | "FailedValidation" => {
-                RestoreState::Failed(describe_failure(&object_ref, &backup, phase, &object))
+                let reason = describe_failure(&object_ref, &backup, phase, &object);
+                match next {
+                    Some(next) => RestoreState::Rejected { reason, next },
+                    None => RestoreState::Failed(reason),
+                }
             }
             // This includes phases that are bound to fail, because the error counts are known only at the end.
             _ => {
@@ -115,6 +136,38 @@ impl Restore {
         self.check_age(&name, &started_at).map(|()| name)
     }
 
+    /// Checks the place from which Velero would read the Backup. Velero keeps listing the Backups of a location that it
+    /// cannot reach, and refuses each Restore of them (`validateAndComplete` in its `restore_controller.go`).
+    async fn check_location(&self, deadline: Instant) -> Result<Finding, Failure> {
+        let (namespace, name) = (&self.params.namespace, self.select_backup(deadline).await?);
+        let backups = velero_resource("Backup", "backups");
+        let backup = self.cluster.get(&backups, &ObjectRef::new(namespace, &name), deadline).await?;
+        let subject = format!("storage location of Backup {name}");
+        let unproved = |reason: String| Finding::ready(&subject, Aspect::Serves).with_measurement(NOT_PROVED, reason);
+        let Some(location) = value_at(&backup, "/spec/storageLocation").as_str().filter(|name| !name.is_empty()) else {
+            return Ok(unproved("the Backup names none".into()));
+        };
+        let (kind, location) =
+            (velero_resource("BackupStorageLocation", "backupstoragelocations"), ObjectRef::new(namespace, location));
+        let problem = match self.cluster.find(&kind, &location, deadline).await {
+            Ok(Some(object)) => match value_at(&object, "/status/phase").as_str().unwrap_or_default() {
+                "Available" => return Ok(Finding::ready(&subject, Aspect::Serves)),
+                "" => return Ok(unproved(format!("Velero has not validated {location}"))),
+                phase => {
+                    let message = value_at(&object, "/status/message").as_str().map(|message| format!(" ({message})"));
+                    one_line(&format!("is {phase}{}", message.unwrap_or_default()))
+                }
+            },
+            Ok(None) => "does not exist".to_owned(),
+            Err(failure) if failure.kind == FailureKind::Denied => {
+                return Ok(unproved(format!("{failure}; `failoverd rbac` prints a role that allows it")));
+            }
+            Err(failure) => return Ok(unproved(failure.reason)),
+        };
+        let reason = format!("Velero would refuse the restore: the BackupStorageLocation {location} {problem}");
+        Ok(Finding::not_ready(&subject, Aspect::Serves, reason))
+    }
+
     /// Checks the Backup's age from its start time, which is the time of its data.
     fn check_age(&self, name: &str, started_at: &str) -> Result<(), Failure> {
         check_backup_age(&format!("Backup {name}"), started_at.parse().ok(), self.params.max_age)
@@ -130,7 +183,7 @@ impl Restore {
         Ok(())
     }
 
-    fn build_restore(&self, context: &ActionContext, backup: &str) -> DynamicObject {
+    fn build_restore(&self, context: &ActionContext, object_ref: &ObjectRef, backup: &str) -> DynamicObject {
         let mut spec = json!({ "backupName": backup });
         if !self.params.include_namespaces.is_empty() {
             spec["includedNamespaces"] = json!(self.params.include_namespaces);
@@ -142,7 +195,6 @@ impl Restore {
                 Existing::Update => json!("update"),
             };
         }
-        let object_ref = self.restore_ref(context);
         let mut object = DynamicObject::new(&object_ref.name, &velero_resource("Restore", "restores"))
             .within(&self.params.namespace)
             .data(json!({ "spec": spec }));
@@ -151,8 +203,8 @@ impl Restore {
     }
 
     /// Describes the warnings. Velero only warns about existing objects that it left unchanged.
-    fn describe_warnings(&self, context: &ActionContext, warnings: i64) -> String {
-        let name = self.restore_ref(context).name;
+    fn describe_warnings(&self, restore: &ObjectRef, warnings: i64) -> String {
+        let name = &restore.name;
         match (warnings, self.params.existing) {
             (0, _) => String::new(),
             (_, Some(Existing::Update)) => {
@@ -185,16 +237,28 @@ impl TryAction for Restore {
         self.cluster.warm().await;
     }
 
+    async fn try_ready(&self, ready: &ReadyContext) -> Result<Vec<Finding>, Finding> {
+        let observed = self.try_observe(&ready.context).await.unwrap_or_else(ActionError::into_observed);
+        let has_backup = matches!(observed, Observed::NotDone { .. });
+        let mut findings = vec![Finding::from_observed(&ready.subject, observed)];
+        if has_backup {
+            let checked = self.check_location(call_deadline(&ready.context, READ_TIMEOUT)).await;
+            findings.push(checked.unwrap_or_else(|failure| finding_from_failure(&ready.subject, failure)));
+        }
+        Ok(findings)
+    }
+
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let deadline = call_deadline(context, READ_TIMEOUT);
         self.check_installed(deadline).await?;
         Ok(match self.fetch_state(context, deadline).await? {
-            RestoreState::Completed { backup, warnings } => Observed::Done {
-                evidence: format!("Backup {backup} is restored{}", self.describe_warnings(context, warnings)),
+            RestoreState::Completed { restore, backup, warnings } => Observed::Done {
+                evidence: format!("Backup {backup} is restored{}", self.describe_warnings(&restore, warnings)),
             },
+            RestoreState::Rejected { reason, .. } => Observed::Unsuccessful { reason, in_doubt: false },
             RestoreState::Failed(reason) => Observed::Impossible { reason },
             RestoreState::Running(evidence) => Observed::InProgress { evidence },
-            RestoreState::Missing => {
+            RestoreState::Missing(_) => {
                 let backup = self.select_backup(deadline).await?;
                 Observed::NotDone { evidence: format!("Backup {backup} would be restored"), before: Value::Null }
             }
@@ -203,29 +267,31 @@ impl TryAction for Restore {
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let object_ref = self.restore_ref(context);
-        if !matches!(self.fetch_state(context, deadline).await?, RestoreState::Missing) {
-            return Ok(Applied::Accepted { evidence: format!("Restore {object_ref} is there already") });
-        }
+        let (RestoreState::Missing(object_ref) | RestoreState::Rejected { next: object_ref, .. }) =
+            self.fetch_state(context, deadline).await?
+        else {
+            return Ok(Applied::Accepted { evidence: "its Restore is there already".into() });
+        };
         let backup = self.select_backup(deadline).await?;
-        let object = self.build_restore(context, &backup);
+        let object = self.build_restore(context, &object_ref, &backup);
         self.cluster.create_object(context, &velero_resource("Restore", "restores"), &object, deadline).await?;
         Ok(Applied::Accepted { evidence: format!("Restore {object_ref} of Backup {backup} was created") })
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        let object_ref = self.restore_ref(context);
         Ok(match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await? {
-            RestoreState::Completed { backup, warnings } => Verified::Yes {
+            RestoreState::Completed { restore, backup, warnings } => Verified::Yes {
                 evidence: format!(
-                    "Backup {backup} is restored by {object_ref}{}",
-                    self.describe_warnings(context, warnings)
+                    "Backup {backup} is restored by {restore}{}",
+                    self.describe_warnings(&restore, warnings)
                 ),
-                outputs: Outputs::from([("backup".to_owned(), backup), ("restore".to_owned(), object_ref.name)]),
+                outputs: Outputs::from([("backup".to_owned(), backup), ("restore".to_owned(), restore.name)]),
             },
-            RestoreState::Failed(reason) => Verified::Failed { reason },
+            RestoreState::Failed(reason) | RestoreState::Rejected { reason, .. } => Verified::Failed { reason },
             RestoreState::Running(evidence) => Verified::NotYet { evidence },
-            RestoreState::Missing => Verified::NotYet { evidence: format!("Restore {object_ref} is not there") },
+            RestoreState::Missing(object_ref) => {
+                Verified::NotYet { evidence: format!("Restore {object_ref} is not there") }
+            }
         })
     }
 

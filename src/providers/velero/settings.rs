@@ -20,7 +20,8 @@ fn velero() -> String {
 in_cluster! {
     /// `velero.restore` restores a Velero Backup, once for each run: the newest completed one of a schedule, or the one
     /// that you name. Done when Velero reports `Completed`. With `PartiallyFailed` or `Failed` the step fails, and
-    /// shows the numbers of errors and warnings.
+    /// shows the numbers of errors and warnings. After `FailedValidation` nothing was restored, and
+    /// `failoverd step retry` creates another Restore. Readiness also checks the Backup's storage location.
     ///
     /// Velero leaves what exists in the cluster as it is, and still reports `Completed`, with a warning for each object
     /// that differs. The result of the step shows their number. With `existing = "update"`, Velero changes such objects
@@ -84,6 +85,8 @@ impl RequiredPermissions for VeleroRestore {
         })
         .conditional("with `schedule`"),
         Requirement::kubernetes(&[Verb::Get, Verb::Create], "restores.velero.io", Self::objects),
+        Requirement::kubernetes(&[Verb::Get], "backupstoragelocations.velero.io", Self::objects)
+            .optional("for readiness"),
     ];
 }
 

@@ -11,6 +11,7 @@ use crate::kubernetes::KubernetesCreateJob;
 use crate::kubernetes::api::cluster::Cluster;
 use crate::kubernetes::api::markers;
 use crate::kubernetes::api::object::{ObjectRef, conditions, integer_at, resource, value_at};
+use crate::kubernetes::api::tries::{Tried, Tries};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::failure::one_line;
@@ -27,10 +28,22 @@ pub struct CreateJob {
 }
 
 enum JobState {
-    Missing,
+    /// There is none yet, and it would have this name.
+    Missing(ObjectRef),
     Running(String),
-    Complete,
-    Failed(String),
+    Complete(ObjectRef),
+    Failed {
+        reason: String,
+        /// The name of the Job that a retry would create.
+        next: Option<ObjectRef>,
+    },
+}
+
+/// Returns the reason and the message of a condition that is true.
+fn find_condition(job: &DynamicObject, condition_type: &str) -> Option<String> {
+    let [_, _, reason, message] =
+        conditions(job).find(|[kind, status, ..]| *kind == condition_type && *status == "True")?;
+    Some(one_line(&format!("{reason}: {message}")))
 }
 
 fn job_resource() -> ApiResource {
@@ -47,30 +60,25 @@ impl CreateJob {
         Ok(Self { cluster, cron_job: params.cron_job.parse()? })
     }
 
-    /// Returns the Job for this run and step. The deterministic name guarantees that there is only one.
-    fn job_ref(&self, context: &ActionContext) -> ObjectRef {
-        let prefix: String = self.cron_job.name.chars().take(MAX_PREFIX_CHARS).collect();
-        let name = format!("{}-{}", prefix.trim_end_matches(['-', '.']), markers::short_token(context));
-        ObjectRef { namespace: self.cron_job.namespace.clone(), name }
-    }
-
     async fn fetch_state(&self, context: &ActionContext, deadline: Instant) -> ActionResult<JobState> {
-        let job_ref = self.job_ref(context);
-        let Some(job) = self.cluster.find(&job_resource(), &job_ref, deadline).await? else {
-            return Ok(JobState::Missing);
+        let prefix: String = self.cron_job.name.chars().take(MAX_PREFIX_CHARS).collect();
+        let name = prefix.trim_end_matches(['-', '.']).to_owned();
+        let tries = Tries {
+            cluster: &self.cluster,
+            resource: job_resource(),
+            prefix: ObjectRef { namespace: self.cron_job.namespace.clone(), name },
+            may_be_followed: |job| find_condition(job, "Failed").is_some(),
         };
-        markers::check_owner(context, "Job", &job)?;
-        let find_condition = |condition_type: &str| {
-            conditions(&job).find(|[kind, status, ..]| *kind == condition_type && *status == "True")
+        let (job, next) = match tries.fetch(context, deadline).await? {
+            Tried::Nothing(first) => return Ok(JobState::Missing(first)),
+            Tried::Newest { object, next } => (object, next),
         };
-        if find_condition("Complete").is_some() {
-            return Ok(JobState::Complete);
+        let job_ref = ObjectRef::from_object(&job);
+        if find_condition(&job, "Complete").is_some() {
+            return Ok(JobState::Complete(job_ref));
         }
-        if let Some([_, _, reason, message]) = find_condition("Failed") {
-            return Ok(JobState::Failed(format!(
-                "Job {job_ref} failed: {}",
-                one_line(&format!("{reason}: {message}"))
-            )));
+        if let Some(reason) = find_condition(&job, "Failed") {
+            return Ok(JobState::Failed { reason: format!("Job {job_ref} failed: {reason}"), next });
         }
         let [active, failed] = ["active", "failed"].map(|count| integer_at(&job, &format!("/status/{count}")));
         Ok(JobState::Running(format!("Job {job_ref}: {active} pods active, {failed} failed")))
@@ -86,8 +94,7 @@ impl CreateJob {
 
     /// Builds the Job. It has no owner reference and no TTL after finishing: if it were garbage-collected, recovery
     /// after a crash would create it again.
-    fn build_job(&self, context: &ActionContext, cron_job: &DynamicObject) -> DynamicObject {
-        let job_ref = self.job_ref(context);
+    fn build_job(context: &ActionContext, job_ref: ObjectRef, cron_job: &DynamicObject) -> DynamicObject {
         let template = value_at(cron_job, "/spec/jobTemplate");
         let mut spec = template["spec"].clone();
         if let Some(spec) = spec.as_object_mut() {
@@ -115,12 +122,13 @@ impl TryAction for CreateJob {
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let deadline = call_deadline(context, READ_TIMEOUT);
         Ok(match self.fetch_state(context, deadline).await? {
-            JobState::Complete => Observed::Done { evidence: format!("Job {} has completed", self.job_ref(context)) },
-            JobState::Failed(reason) => Observed::Impossible { reason },
+            JobState::Complete(job_ref) => Observed::Done { evidence: format!("Job {job_ref} has completed") },
+            JobState::Failed { reason, next: Some(_) } => Observed::Unsuccessful { reason, in_doubt: false },
+            JobState::Failed { reason, next: None } => Observed::Impossible { reason },
             JobState::Running(evidence) => Observed::InProgress { evidence },
-            JobState::Missing => {
+            JobState::Missing(job_ref) => {
                 self.fetch_cron_job(deadline).await?;
-                let evidence = format!("Job {} is not there", self.job_ref(context));
+                let evidence = format!("Job {job_ref} is not there");
                 Observed::NotDone { evidence, before: Value::Null }
             }
         })
@@ -128,31 +136,30 @@ impl TryAction for CreateJob {
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let job_ref = self.job_ref(context);
-        if !matches!(self.fetch_state(context, deadline).await?, JobState::Missing) {
-            return Ok(Applied::Accepted { evidence: format!("Job {job_ref} is there already") });
-        }
+        let job_ref = match self.fetch_state(context, deadline).await? {
+            JobState::Missing(job_ref) | JobState::Failed { next: Some(job_ref), .. } => job_ref,
+            _ => return Ok(Applied::Accepted { evidence: "its Job is there already".into() }),
+        };
         let cron_job = self.fetch_cron_job(deadline).await?;
-        let object = self.build_job(context, &cron_job);
+        let object = Self::build_job(context, job_ref.clone(), &cron_job);
         self.cluster.create_object(context, &job_resource(), &object, deadline).await?;
         Ok(Applied::Accepted { evidence: format!("Job {job_ref} was created") })
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        let job_ref = self.job_ref(context);
         Ok(match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await {
             // A Job of this name that belongs to another run is a permanent failure.
             Err(ActionError::NotSent(failure)) if failure.kind == FailureKind::Refused => {
                 Verified::Failed { reason: failure.reason }
             }
             Err(error) => error.into_verified(),
-            Ok(JobState::Complete) => Verified::Yes {
+            Ok(JobState::Complete(job_ref)) => Verified::Yes {
                 evidence: format!("Job {job_ref} has completed"),
                 outputs: Outputs::from([("job".to_owned(), job_ref.name)]),
             },
-            Ok(JobState::Failed(reason)) => Verified::Failed { reason },
+            Ok(JobState::Failed { reason, .. }) => Verified::Failed { reason },
             Ok(JobState::Running(evidence)) => Verified::NotYet { evidence },
-            Ok(JobState::Missing) => Verified::NotYet { evidence: format!("Job {job_ref} is not there") },
+            Ok(JobState::Missing(job_ref)) => Verified::NotYet { evidence: format!("Job {job_ref} is not there") },
         })
     }
 

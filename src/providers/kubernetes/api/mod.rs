@@ -6,3 +6,4 @@ pub mod markers;
 pub mod object;
 pub(super) mod read_only;
 pub(crate) mod throttle;
+pub(crate) mod tries;

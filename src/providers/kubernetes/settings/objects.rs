@@ -154,7 +154,7 @@ impl Parameters for KubernetesApply {
 
 in_cluster! {
     /// `kubernetes.create_job` creates a Job from the template of a CronJob, once for each run. Done when the Job has
-    /// completed. If the Job fails, the step fails.
+    /// completed. If the Job fails, the step fails, and `failoverd step retry` creates another, up to ten in all.
     ///
     /// The Job is not deleted, because it is the record that the work was done.
     /// <https://kubernetes.io/docs/concepts/workloads/controllers/job/>

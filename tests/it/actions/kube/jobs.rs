@@ -76,7 +76,12 @@ async fn runs_job_once(kube: &Kube) -> Result<()> {
     let reason = failing.verify().await.expect_err("it has failed").to_string();
     ensure!(reason.contains("BackoffLimitExceeded"), "{reason}");
     expect_failed(failing.verify_once().await)?;
-    ensure!(expect_impossible(failing.observe().await)?.contains(&second));
+    let observed = failing.observe().await;
+    ensure!(matches!(&observed, Observed::Unsuccessful { reason, .. } if reason.contains(&second)), "{observed:?}");
+    // A retry creates one more.
+    ensure!(!expect_accepted(failing.apply().await)?.contains(&second));
+    expect_accepted(failing.apply().await)?;
+    assert_eq!(names().await?.split(' ').count(), 3);
 
     let mut other = admin_action(kube, CREATE_JOB, "replay", params.clone());
     other.context.run = Some("RUN-20991231-001".into());

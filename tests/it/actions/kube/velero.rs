@@ -44,7 +44,9 @@ pub async fn run_checks(kube: &Kube) -> Result<()> {
     let daily = json!({ "schedule": "daily" });
     let restore = |step: &str, params: &Value| admin_action(kube, RESTORE, step, params.clone());
     ensure!(expect_impossible(restore("step", &daily).observe().await)?.contains("not installed"));
-    for (kind, plural) in [("Backup", "backups"), ("Restore", "restores")] {
+    for (kind, plural) in
+        [("Backup", "backups"), ("Restore", "restores"), ("BackupStorageLocation", "backupstoragelocations")]
+    {
         kubectl_with(kube, "create -f -", &crd(kind, plural).to_string()).await?;
         kube.wait_until_listable("velero.io/v1", plural).await?;
     }
@@ -106,6 +108,30 @@ pub async fn run_checks(kube: &Kube) -> Result<()> {
     set_restore_status(kube, &name, json!({ "phase": "FailedValidation", "validationErrors": ["no-such-storage"] }))
         .await?;
     ensure!(expect_failed(second.verify_once().await)?.contains("no-such-storage"));
+
+    // Nothing was restored, so a retry gets a Restore of its own, and only one.
+    let mut retry = restore("second", &by_name);
+    ensure!(matches!(retry.observe().await, Observed::Unsuccessful { in_doubt: false, .. }));
+    retry.context.attempt = 2;
+    ensure!(!expect_accepted(retry.apply().await)?.contains(&name));
+    expect_accepted(retry.apply().await)?;
+    kubectl(kube, &format!("-n velero delete restores.velero.io {name}")).await?;
+    expect_in_progress(retry.observe().await)?;
+    assert_eq!(jsonpath(kube, "-n velero get restores.velero.io", ".items[*].kind").await?, "Restore Restore");
+
+    // Velero keeps the Backups of a location that it cannot reach.
+    kubectl(kube, r#"-n velero patch backups.velero.io weekly-9 --type=merge -p {"spec":{"storageLocation":"s3"}}"#)
+        .await?;
+    ensure!(restore("fifth", &by_name).not_ready_reasons().await.contains("velero/s3 does not exist"));
+    for (phase, is_ready) in [("Unavailable", false), ("Available", true)] {
+        let location = json!({
+            "apiVersion": "velero.io/v1", "kind": "BackupStorageLocation",
+            "metadata": { "name": "s3", "namespace": "velero" }, "status": { "phase": phase },
+        });
+        kubectl_with(kube, "apply -f -", &location.to_string()).await?;
+        let reasons = restore("fifth", &by_name).not_ready_reasons().await;
+        ensure!(if is_ready { reasons.is_empty() } else { reasons.contains("is Unavailable") }, "{phase}: {reasons}");
+    }
 
     expect_impossible(restore("third", &json!({ "backup": "none" })).observe().await)?;
     ensure!(
