@@ -225,7 +225,7 @@ patroni=/var/cache/failoverd/patroni-4.1.5
 [[ -d $patroni/patroni ]] || (umask 022; as_root "$venv/bin/python" -m pip install --quiet --disable-pip-version-check \
   --no-deps --target "$patroni" patroni==4.1.5 >&2)
 
-# The tests of the console and the JavaScript linter are Node programs.
+# The tests of the console, the evaluator of IAM policies and the JavaScript linter are Node programs.
 listed=tests/console/package-lock.json
 cmp -s "$listed" "$cache/node/installed.json" && exit 0
 say "installing the packages of tests/console"

@@ -1,5 +1,5 @@
 //! `failoverd iam` and `failoverd rbac`: their output, and that the generated roles are sufficient and minimal on a
-//! real Kubernetes API. IAM evaluation is tested with a double next to the code that generates the policies.
+//! real Kubernetes API. IAM evaluation is tested with iam-simulate next to the code that generates the policies.
 
 use std::path::Path;
 use std::process::Command;
