@@ -57,6 +57,59 @@ async fn cluster_init_provisions_members_and_check_reports_problems() -> Result<
     wait_for_check(5, "if etcd uses TLS, set `etcd.tls`").await
 }
 
+/// Plays the commands of the manual, with this test's addresses and folders.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn machine_of_a_member_is_replaced_as_the_manual_says() -> Result<()> {
+    let (dir, binary) = (tempfile::tempdir()?, env!("CARGO_BIN_EXE_failoverd"));
+    let program = || Failoverd::new(binary).dir(dir.path());
+    let [high, low] = port()?.to_be_bytes();
+    let page = include_str!("../../../docs/high-availability.md");
+    let page =
+        (1..=3).fold(page.to_owned(), |page, n| page.replace(&format!("10.0.{n}.5"), &format!("127.{high}.{low}.{n}")));
+    let section = page.split("\n## ").find(|own| own.starts_with("Replace a member")).context("the section")?;
+    let blocks: Vec<&str> = section.split("```").filter_map(|block| block.strip_prefix("sh\n")).collect();
+    let members = section.split_whitespace().skip_while(|word| *word != "--members").nth(1).context("the members")?;
+    let play = async |script: &str| {
+        let script = script.replace("/etc/failoverd", "cluster/fo-b").replace("failoverd c", &format!("{binary} c"));
+        let output = Failoverd::new("bash").dir(dir.path()).args(["-ec", &script]).run(WAIT_TIMEOUT).await?;
+        ensure!(output.status.success(), "{output:?}");
+        Ok(())
+    };
+    let on_member = |name: &str| program().args(["--config", &format!("cluster/{name}/failoverd.toml")]);
+    let start = |name: &str| {
+        let unit = read_relocated(&install_in_place(dir.path(), name)?, "failoverd-etcd.service")?.replace("\\\n", "");
+        let start =
+            unit.lines().find_map(|line| line.strip_prefix("ExecStart=/usr/bin/env etcd")).context("its command")?;
+        anyhow::Ok((
+            Failoverd::new("etcd").args(start.split_whitespace()).start()?,
+            on_member(name).arg("run").start()?,
+        ))
+    };
+    let wait_for_check = async |code| {
+        eventually(WAIT_TIMEOUT, "the check", async || {
+            let check = on_member("fo-b").args(["cluster", "check"]).run(WAIT_TIMEOUT).await?;
+            ensure!(check.status.code() == Some(code), "{check:?}");
+            Ok(check.stdout)
+        })
+        .await
+    };
+    play(&format!("failoverd cluster init --members {members}")).await?;
+    let (_others, (mut etcd, mut daemon)) = ([start("fo-b")?, start("fo-c")?], start("fo-a")?);
+    let healthy = wait_for_check(0).await?;
+    ensure!(healthy.lines().any(|line| line.contains(":2379") && line.contains("certificate")), "{healthy}");
+
+    etcd.kill9();
+    daemon.kill9();
+    let broken = wait_for_check(5).await?;
+    ensure!(broken.contains("check that etcd runs there") && !broken.contains("check the files of"), "{broken}");
+    fs::remove_dir_all(dir.path().join("cluster/fo-a"))?;
+    eventually(WAIT_TIMEOUT, "etcd to change its members", async || play(blocks[0]).await).await?;
+    play(blocks[1]).await?;
+    fs::rename(dir.path().join("new/fo-a"), dir.path().join("cluster/fo-a"))?;
+    let _new = start("fo-a")?;
+    wait_for_check(0).await.map(drop)
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cluster_init_can_use_existing_etcd() -> Result<()> {
     let (dir, etcd) = (tempfile::tempdir()?, Etcd::start(3).await?);

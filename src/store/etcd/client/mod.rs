@@ -265,6 +265,7 @@ impl EtcdClient {
         ];
         let lower = reason.to_lowercase();
         if lower.contains("tcp connect")
+            || lower.contains("connection refused")
             || lower.contains("cannot resolve")
             || lower.contains("has no address")
             || lower.starts_with("etcd.")
@@ -343,7 +344,8 @@ pub async fn inspect(settings: &EtcdSettings) -> Vec<Result<EndpointState, EtcdE
     // Use a long timeout, to measure latencies that are too high for the daemon.
     let remote = EtcdClient { call_timeout: CONNECT_TIMEOUT, ..EtcdClient::new(settings) };
     let read = Txn::new(Vec::new(), vec![Op::get(keys::Keys::new(&settings.prefix).tail())]);
-    let inspect_endpoint = async |endpoint| {
+    let (remote, read) = (&remote, &read);
+    let inspect_endpoint = |endpoint| async move {
         let read_tail = || remote.call_endpoint::<TxnResponse>(endpoint, "/etcdserverpb.KV/Txn", read.clone());
         // The first request opens the connection.
         read_tail().await?;
@@ -354,7 +356,11 @@ pub async fn inspect(settings: &EtcdSettings) -> Vec<Result<EndpointState, EtcdE
         let usage = status
             .as_ref()
             .map(|status| (status.size.unsigned_abs(), u64::try_from(status.quota).ok().filter(|quota| *quota > 0)));
-        Ok(EndpointState { latency, room: usage, alarms: status.map(|status| status.errors).unwrap_or_default() })
+        Ok::<_, EtcdError>(EndpointState {
+            latency,
+            room: usage,
+            alarms: status.map(|status| status.errors).unwrap_or_default(),
+        })
     };
     let mut results = Vec::new();
     for endpoint in &remote.endpoints {
