@@ -206,6 +206,8 @@ impl<'a> Analysis<'a> {
         }
         let mut supporting: BTreeSet<ProbeName> = settings.anchors.iter().cloned().collect();
         supporting.extend(settings.scenarios.iter().flat_map(probes_of).flat_map(|probe| model.sources(&probe)));
+        // Such as the probes of an optional part, which follows its service and starts no move.
+        supporting.extend(settings.plans.iter().flat_map(|plan| &plan.steps).flat_map(|step| step.terms.probes()));
         let mut dependents: BTreeMap<&ServiceName, BTreeSet<&ServiceName>> = BTreeMap::new();
         let parts = Parts::new(settings);
         for service in &settings.services {
