@@ -329,6 +329,15 @@ impl Client {
         self.send_json(self.http.post(self.url("/v1/readiness"))).await
     }
 
+    /// Has the daemon send one notice of a receiver's test.
+    pub(crate) async fn test_receiver(
+        &self,
+        test: &crate::readiness::receivers::ReceiverTest,
+    ) -> Result<kernel::model::Readiness, ClientError> {
+        let request = self.http.post(self.url("/v1/notices/test")).query(test);
+        self.send_within(request, super::routes::TEST_TIMEOUT + TIMEOUT).await
+    }
+
     /// Fetches the report on an incident.
     ///
     /// # Errors

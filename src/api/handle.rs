@@ -69,6 +69,14 @@ pub trait Handle: Send + Sync + 'static {
     async fn claims(&self) -> Option<Vec<ServiceClaims>> {
         Some(Vec::new())
     }
+    /// Sends one notice of a test to a receiver, and returns its answer.
+    #[doc(hidden)]
+    async fn test_receiver(
+        &self,
+        test: crate::readiness::receivers::ReceiverTest,
+    ) -> Result<kernel::model::Readiness, Refusal> {
+        Err(Refusal { code: "not_found".into(), message: format!("there is no receiver {}", test.receiver) })
+    }
     /// Returns the commands that wait for another approver.
     #[doc(hidden)]
     async fn open_orders(&self) -> Vec<kernel::OpenOrder> {

@@ -103,6 +103,12 @@ pub const ROUTES: &[Route] = &[
         &[],
         "The notifications that have not reached their receivers, newest first.",
     ),
+    route::<kernel::model::Readiness>(
+        "POST",
+        "/v1/notices/test",
+        &["receiver", "number", "resolves", "settings"],
+        "Sends a test page to `?receiver=NAME`, as the alert `&number=N`. `&resolves=true` resolves that alert. Role: operator.",
+    ),
     route::<EvidenceView>("GET", "/v1/evidence", &[], "The recovery-time matrix, error budgets and drills."),
     route::<Vec<SavedCopy>>("GET", "/v1/saved-copies", &[], "The newest 20 copies that reprotects have saved of each service."),
     route::<Scorecard>(
@@ -192,8 +198,8 @@ fn operation(route: &Route, generator: &mut SchemaGenerator) -> Value {
     let parameters = id.into_iter().chain(route.query).map(|name| {
         let (location, kind) = match *name {
             "id" => ("path", "string"),
-            "limit" => ("query", "integer"),
-            "open" => ("query", "boolean"),
+            "limit" | "number" => ("query", "integer"),
+            "open" | "resolves" => ("query", "boolean"),
             _ => ("query", "string"),
         };
         json!({ "name": name, "in": location, "required": location == "path", "schema": { "type": kind } })

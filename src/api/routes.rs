@@ -23,10 +23,11 @@ use super::error::{ApiError, ensure_json, is_json};
 use super::handle::{Handle, Reloaded};
 use super::{events, openapi};
 use crate::metrics::Metrics;
+use crate::readiness::receivers::ReceiverTest;
 use kernel::model::access::display_name;
 use kernel::model::response::saved_copy::SavedCopy;
 use kernel::model::token::Token;
-use kernel::model::{EventName, IncidentId, RunId};
+use kernel::model::{EventName, IncidentId, Readiness, RunId};
 use kernel::report::incident::Report;
 use kernel::report::matrix::EvidenceView;
 use kernel::report::scorecard::Scorecard;
@@ -49,6 +50,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Timeout for a reload, which validates and compares a configuration of any size.
 pub(super) const RELOAD_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Timeout for the test of a receiver, which may be a slow mail server.
+pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Timeout for a fresh status, after which the last published one is returned.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -92,6 +96,7 @@ pub fn router(handle: Arc<dyn Handle>, gate: Arc<Gate>, metrics: Metrics) -> Rou
         .route("/v1/runs", get(runs))
         .route("/v1/runs/{id}", get(run))
         .route("/v1/notices", get(notices))
+        .route("/v1/notices/test", post(test_receiver))
         .route("/v1/evidence", get(evidence))
         .route("/v1/saved-copies", get(saved_copies))
         .route("/v1/scorecard", get(scorecard))
@@ -123,7 +128,11 @@ async fn require_viewer(State(api): State<ApiState>, mut request: Request, next:
         return error.into_response();
     }
     let route = request.extensions().get::<MatchedPath>().cloned();
-    let timeout = if request.uri().path() == "/v1/reload" { RELOAD_TIMEOUT } else { RESPONSE_TIMEOUT };
+    let timeout = match request.uri().path() {
+        "/v1/reload" => RELOAD_TIMEOUT,
+        "/v1/notices/test" => TEST_TIMEOUT,
+        _ => RESPONSE_TIMEOUT,
+    };
     match tokio::time::timeout(timeout, next.run(request)).await {
         Ok(response) if matches!(caller, Caller::Local(_)) => ensure_json(response).await,
         Ok(response) => ensure_json(add_seconds_fields(route, response).await).await,
@@ -240,6 +249,18 @@ async fn check_readiness(
 ) -> Result<Json<ReadinessRequested>, ApiError> {
     api.authorize(&caller, Role::Operator, "check the readiness of all plans")?;
     Ok(Json(api.handle.look_at_readiness().await))
+}
+
+/// Requires the operator role: the test pages people.
+async fn test_receiver(
+    State(api): State<ApiState>,
+    Extension(caller): Extension<Caller>,
+    request: Request,
+) -> Result<Json<Readiness>, ApiError> {
+    api.authorize(&caller, Role::Operator, "test a receiver")?;
+    let Query(test) = Query::<ReceiverTest>::try_from_uri(request.uri())
+        .map_err(|error| ApiError::new(StatusCode::BAD_REQUEST, "bad_request", error.body_text()))?;
+    Ok(Json(api.handle.test_receiver(test).await?))
 }
 
 /// Requires the operator role: only those who may write the files decide what is loaded.

@@ -42,6 +42,10 @@ impl<'a> Commands<'a> {
             Request::Runs(page, reply) => drop(reply.send(engine.page_of_runs(now, &page))),
             Request::Run(id, reply) => drop(reply.send(engine.run(now, &id))),
             Request::Notices(reply) => drop(reply.send(self.driver.notices().undelivered())),
+            Request::Notifier(name, reply) => {
+                let route = self.driver.notices().routes().iter().find(|route| route.name == name);
+                drop(reply.send(route.map(|route| std::sync::Arc::clone(&route.notifier))));
+            }
             Request::OpenOrders(reply) => drop(reply.send(engine.open_orders(now))),
             Request::Choices(reply) => drop(reply.send(engine.choices(now))),
             Request::Evidence(reply) => drop(reply.send(engine.plan_evidence(now))),

@@ -236,8 +236,17 @@ impl EventLoop {
         let status = self.driver.status().latest();
         self.reloader.probes().update_marks(self.driver.engine().settings(), status.mode);
         self.outside_heartbeat.send_if_due(&status.receivers, self.driver.metrics());
-        let changes = self.protection.update_each(self.driver.now(), &status.protection_to_announce(), |protection| {
-            let usual = if self.driver.has_paged(protection) { Importance::Info } else { self.readiness.importance() };
+        let unlike = self.readiness.unlike_standbys(&status);
+        if unlike != *self.driver.engine().unlike_standbys() {
+            self.driver.feed(EngineEvent::StandbysCompared { unlike })?;
+        }
+        let protections = self.readiness.protection_to_announce(&status);
+        let changes = self.protection.update_each(self.driver.now(), &protections, |protection| {
+            let usual = if self.driver.has_paged(protection) {
+                Importance::Info
+            } else {
+                self.readiness.importance_of_broken_claim()
+            };
             self.readiness.importance_of(protection, self.driver.engine(), &status).unwrap_or(usual)
         });
         let has_changed = !changes.is_empty();

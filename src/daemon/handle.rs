@@ -14,11 +14,12 @@ use super::reload::reply::ReloadSender;
 use crate::api::health::STUCK_AFTER;
 use crate::api::{Heartbeat, Reloaded};
 use crate::readiness::PlannedRun;
+use crate::readiness::receivers::ReceiverTest;
 use crate::store::read_span;
 use kernel::model::access::Role;
 use kernel::model::response::saved_copy::SavedCopy;
 use kernel::model::token::Token;
-use kernel::model::{EventName, IncidentId, JournalEntry, PlanName, RunId, WallTime};
+use kernel::model::{EventName, IncidentId, JournalEntry, PlanName, Readiness, RunId, WallTime};
 use kernel::report::event::EventContext;
 use kernel::report::incident::{ChainLink, Report};
 use kernel::report::incident_context::IncidentContext;
@@ -30,7 +31,7 @@ use kernel::report::view::{
 };
 use kernel::wording::names::PlanNames;
 use kernel::{Answer, OperatorCommand, Refusal};
-use providers::sdk::traits::JournalError;
+use providers::sdk::traits::{AnyNotifier, JournalError};
 
 /// The channel for a command's result.
 pub(crate) type ReplySender = oneshot::Sender<Result<Answer, Refusal>>;
@@ -46,6 +47,7 @@ pub(crate) enum Request {
     Runs(Page, oneshot::Sender<Vec<RunView>>),
     Run(RunId, oneshot::Sender<Option<RunView>>),
     Notices(oneshot::Sender<Vec<NoticeView>>),
+    Notifier(String, oneshot::Sender<Option<Arc<dyn AnyNotifier>>>),
     Choices(oneshot::Sender<Vec<ChoiceView>>),
     OpenOrders(oneshot::Sender<Vec<kernel::OpenOrder>>),
     Evidence(oneshot::Sender<EvidenceView>),
@@ -280,6 +282,17 @@ impl crate::api::Handle for DaemonHandle {
 
     async fn look_at_readiness(&self) -> ReadinessRequested {
         ReadinessRequested { round: self.readiness.request_check() }
+    }
+
+    async fn test_receiver(&self, test: ReceiverTest) -> Result<Readiness, Refusal> {
+        let name = &test.receiver;
+        let notifier = self.request(|reply| Request::Notifier(name.clone(), reply)).await.flatten();
+        let notifier = notifier.ok_or_else(|| refuse("not_found", format!("the daemon has no receiver {name}")))?;
+        if test.settings.is_some() && test.settings != self.readiness.receiver_digest(name) {
+            return Err(refuse("not_now", format!("the daemon has other settings for {name}: `failoverd reload`")));
+        }
+        let result = notifier.deliver(&test.notice(wall_now())).await;
+        Ok(result.map_or_else(|reason| Readiness::NotReady { reason }, |()| Readiness::Ready))
     }
 
     fn tokens(&self) -> Vec<Token> {

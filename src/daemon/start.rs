@@ -53,7 +53,7 @@ use crate::config::raw::Vantages;
 use crate::daemon::delivery::alert_copies::AlertCopies;
 use crate::daemon::readiness::standby_reminder::StandbyReminder;
 use crate::metrics::Metrics;
-use crate::readiness::{ReadinessConfig, baseline_path};
+use crate::readiness::ReadinessConfig;
 use crate::store::{LockedStore, Replay, Replayed, SqliteState, history_path, inputs_path};
 use kernel::Engine;
 use kernel::plan::recovery_budgets;
@@ -210,7 +210,7 @@ async fn set_up(
         ReadinessConfig::from_config(loaded),
         clients,
         status_rx.clone(),
-        baseline_path(&state_file),
+        (&state_file, super::etcd_settings(file).ok().flatten()),
         poller.presented(),
         stop.clone(),
     );

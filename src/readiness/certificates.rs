@@ -31,7 +31,8 @@ impl Certificates {
 
     /// Returns findings for those that last no more than `left`. Valid ones say nothing about a plan.
     pub(super) async fn check(&self, config: &ReadinessConfig, left: Duration) -> Vec<Finding> {
-        let mut findings: Vec<Finding> = config.certificates.iter().map(|file| check_file(file, left)).collect();
+        let mut findings: Vec<Finding> =
+            config.certificates.iter().map(|file| check_certificate_file(file, left)).collect();
         findings.extend(self.of_vantages.snapshot().into_iter().map(|(name, presented)| {
             check_certificate_expiry(format!("certificate of vantage {name}"), &presented, left)
         }));
@@ -47,7 +48,7 @@ impl Certificates {
     }
 }
 
-fn check_file((setting, path): &(&'static str, PathBuf), left: Duration) -> Finding {
+pub(crate) fn check_certificate_file((setting, path): &(&'static str, PathBuf), left: Duration) -> Finding {
     let name = format!("certificate of {setting} ({})", path.display());
     match text_file::read(path).map(|pem| CertificateDer::from_pem_slice(pem.as_bytes())) {
         Ok(Ok(certificate)) => check_certificate_expiry(name, &certificate, left),
@@ -57,12 +58,16 @@ fn check_file((setting, path): &(&'static str, PathBuf), left: Duration) -> Find
 }
 
 async fn check_etcd(etcd: &EtcdServers, left: Duration) -> Vec<Finding> {
-    let checks: Vec<_> = etcd.endpoints.iter().map(|endpoint| check_member(endpoint, etcd, left)).collect();
+    let checks: Vec<_> = etcd.endpoints.iter().map(|endpoint| check_etcd_certificate(endpoint, etcd, left)).collect();
     join_all(checks).await.into_iter().flatten().collect()
 }
 
 /// Returns only a finding about expiry. The store itself reports a member that does not answer.
-async fn check_member(endpoint: &str, etcd: &EtcdServers, certificate_left: Duration) -> Option<Finding> {
+pub(crate) async fn check_etcd_certificate(
+    endpoint: &str,
+    etcd: &EtcdServers,
+    certificate_left: Duration,
+) -> Option<Finding> {
     let (host, port) = endpoint.rsplit_once(':')?;
     let (host, ports, ca_file) = (host.trim_matches(['[', ']']), &[port.parse().ok()?], etcd.ca_file.as_deref());
     let target = Target { host, ports, tls: |_| true, name: host, ca_file, certificate_left };

@@ -1,4 +1,4 @@
-//! Compares the workloads of two regions, and holds back the differences that a rolling change may explain.
+//! Compares the workloads of two regions, and delays the notice of the differences that a rolling change may explain.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -16,8 +16,10 @@ use kernel::report::view::StatusView;
 use kernel::wording::names::Procedure;
 use providers::registry::{WorkloadRole, check_workload, compare_workloads};
 use providers::sdk::clients::Clients;
-use providers::sdk::readiness::{AFFECTS, COMPARED, IN_ROLLOUT};
+use providers::sdk::readiness::{AFFECTS, COMPARED, DIFFERENCE, IN_ROLLOUT};
 
+/// The measurement of a difference that counts, and that is too young to be announced.
+pub(crate) const NOTICE_WAITS: &str = "announced";
 /// A deploy or a change of settings reaches one region after the other. It is taken to be over after this time.
 const ROLLING_CHANGE: Duration = Duration::from_mins(30);
 /// The active region may be silent, and that must not hold up the other checks.
@@ -48,7 +50,9 @@ pub(super) async fn compare_releases(
         };
         let (releases, sizes) = tokio::join!(releases, compare_sizes((active, standby), service, clients, deadline));
         let compared = releases.into_iter().chain(sizes.unwrap_or_default());
-        findings.extend(compared.map(|finding| accepted::apply(finding, &config.table.accepts)));
+        findings.extend(
+            compared.map(|finding| accepted::apply(finding, config.service_of(&plan.name), &config.table.accepts)),
+        );
     }
 }
 
@@ -92,13 +96,13 @@ async fn compare_sizes(
     Some(check_workload(sides, role, worker, clients, deadline).await)
 }
 
-/// For each plan whose sides have been compared, the time from which each harmful difference counts.
+/// For each plan whose sides have been compared, the time from which each harmful difference is announced.
 #[derive(Default)]
 pub(super) struct RollingChanges(Mutex<HashMap<PlanName, HashMap<String, Instant>>>);
 
 impl RollingChanges {
-    /// Only shows the differences that have not outlasted a rolling change. One that is there at the first comparison
-    /// has an unknown age, and counts at once unless a side reports a rollout.
+    /// Marks the differences that have not outlasted a rolling change, so that their notice waits. They count at once,
+    /// unless a side reports a rollout. One that is there at the first comparison has an unknown age, and does not wait.
     pub(super) fn hold_back(&self, plan: &PlanName, steps: &mut [StepReadiness], now: Instant) {
         let findings = steps.iter_mut().filter_map(|step| match &mut step.looked {
             StepCheck::Found(findings) => Some(findings),
@@ -111,13 +115,16 @@ impl RollingChanges {
         let mut plans = lock(&self.0);
         let (earlier, mut current) = (plans.remove(plan), HashMap::new());
         for finding in compared.into_iter().filter(|finding| finding.seen.contains_key(AFFECTS)) {
+            let key = format!("{} {:?}", finding.subject, finding.measured.get(DIFFERENCE));
             let counts_from = match &earlier {
                 None if !finding.measured.contains_key(IN_ROLLOUT) => now,
                 None => now + ROLLING_CHANGE,
-                Some(earlier) => earlier.get(&finding.subject).copied().unwrap_or(now + ROLLING_CHANGE),
+                Some(earlier) => earlier.get(&key).copied().unwrap_or(now + ROLLING_CHANGE),
             };
-            current.insert(finding.subject.clone(), counts_from);
-            if now < counts_from {
+            current.insert(key, counts_from);
+            if now < counts_from && !finding.measured.contains_key(IN_ROLLOUT) {
+                finding.measured.insert(NOTICE_WAITS.into(), "if it outlasts a rolling change".into());
+            } else if now < counts_from {
                 let verdict = std::mem::replace(&mut finding.verdict, Readiness::Ready);
                 finding.measured.insert("counts if it outlasts a rolling change".into(), verdict.reason().into());
                 // Facts are compared with the last good result, and these would show as drift.
@@ -133,7 +140,7 @@ mod tests {
     use super::*;
     use kernel::model::Aspect;
 
-    /// Returns whether the difference counts at each of these minutes. Without a minute, the sides are alike.
+    /// Returns whether the difference is announced at each of these minutes. Without a minute, the sides are alike.
     fn counts(is_in_rollout: bool, minutes: &[Option<u64>]) -> Vec<bool> {
         let (changes, start) = (RollingChanges::default(), Instant::now());
         let compare = |minute: &Option<u64>| {
@@ -147,13 +154,15 @@ mod tests {
             let looked = StepCheck::Found(vec![finding.with_measurement(COMPARED, "1 value")]);
             let mut steps = [StepReadiness { step: "grow".into(), kind: "kubernetes.scale".into(), looked }];
             changes.hold_back(&"failover".into(), &mut steps, start + Duration::from_mins(minute.unwrap_or(0)));
-            steps[0].looked.findings()[0].verdict != Readiness::Ready
+            let finding = &steps[0].looked.findings()[0];
+            assert!(is_in_rollout || (finding.verdict == Readiness::Ready) == minute.is_none(), "it counts at once");
+            finding.verdict != Readiness::Ready && !finding.measured.contains_key(NOTICE_WAITS)
         };
         minutes.iter().map(compare).collect()
     }
 
     #[test]
-    fn new_difference_counts_once_it_has_outlasted_a_rolling_change() {
+    fn new_difference_is_announced_once_it_has_outlasted_a_rolling_change() {
         assert_eq!(counts(false, &[None, Some(5), Some(30), Some(35)]), [false, false, false, true]);
         assert_eq!(counts(false, &[None, Some(5), None, Some(35)]), [false; 4]);
     }

@@ -15,12 +15,12 @@ use super::precheck::PlannedRun;
 use super::status_checks::{check_probe, status_findings};
 use super::summary::StatusSummary;
 use super::targets::compare_targets;
-use super::{accepted, dependencies, keys};
+use super::{accepted, dependencies, keys, named_hosts};
 use crate::config::expand::moves_database_record;
 use kernel::model::{
     ActionSpec, Arguments, Aspect, DependencyLocation, Epoch, Finding, HumanDuration, Mode, Plan, PlanName,
-    PlanReadiness, ProbeName, Readiness, Reference, RegionName, RunKind, Step, StepCheck, StepGuard, StepReadiness,
-    WallTime, Work,
+    PlanReadiness, ProbeName, Readiness, Reference, RegionName, RunKind, Step, StepCheck, StepGuard, StepName,
+    StepReadiness, WallTime, Work,
 };
 use kernel::plan::ancestors;
 use kernel::report::readiness::{
@@ -36,6 +36,7 @@ use providers::registry::{StepAction, touches};
 use providers::sdk::action::autoscaler::would_change_limits;
 use providers::sdk::clients::Clients;
 use providers::sdk::readiness::database::Question;
+use providers::sdk::readiness::{AFFECTS, COMPARED, PROVED_BY};
 use providers::sdk::traits::{ActionContext, Authority, Denied, ReadyContext, ReadyLimits};
 use providers::{ActionConfig, Requirements};
 
@@ -96,7 +97,8 @@ impl Evaluator {
         // These plans start without arguments, and a step that refers to a parameter could not be checked otherwise.
         let bound = (purpose == PlanRole::OtherRoles).then(|| plan.bind(&Arguments::new()).ok()).flatten();
         let checked_steps = bound.as_ref().unwrap_or(plan).steps.iter();
-        let checks: Vec<_> = checked_steps.map(|step| self.check_step(config, step, status).boxed()).collect();
+        let checks: Vec<_> =
+            checked_steps.map(|step| self.check_step(config, &plan.name, step, status).boxed()).collect();
         let mut steps: Vec<StepReadiness> =
             futures::stream::iter(checks).buffered(BACKGROUND_CONCURRENCY).collect().await;
         defer_created_resources(plan, &mut steps);
@@ -173,7 +175,7 @@ impl Evaluator {
         };
         let is_in_run = |step: &&Step| step.terms.only_in.is_none_or(|only| only == kind) && !is_dispensable(step);
         let checks = plan.steps.iter().filter(is_in_run).map(|step| async move {
-            tokio::time::timeout_at(deadline.into(), self.check_step(config, step, None)).await.ok()
+            tokio::time::timeout_at(deadline.into(), self.check_step(config, &plan.name, step, None)).await.ok()
         });
         let checks: Vec<_> = checks.map(FutureExt::boxed).collect();
         let results = futures::stream::iter(checks).buffered(PRECHECK_CONCURRENCY);
@@ -214,19 +216,49 @@ impl Evaluator {
         messages.chain(unanswered.map(|step| format!("{}: its target did not respond in time", step.name))).collect()
     }
 
-    async fn check_step(&self, config: &ReadinessConfig, step: &Step, status: Option<&StatusView>) -> StepReadiness {
+    /// Compares the sides of these steps afresh, and returns the differences after which clients would fail. Returns
+    /// `None` if one of them could not compare its sides.
+    pub(crate) async fn harms(&self, config: &ReadinessConfig, plan: &Plan, steps: &[StepName]) -> Option<Vec<String>> {
+        let bound = plan.bind(&Arguments::new()).ok();
+        let plan = bound.as_ref().unwrap_or(plan);
+        let compared = plan.steps.iter().filter(|step| steps.contains(&step.name));
+        let checks: Vec<_> = compared.map(|step| self.check_step(config, &plan.name, step, None).boxed()).collect();
+        let mut results = futures::future::join_all(checks).await;
+        excuse_optional_parts(plan, &mut results);
+        compare_releases(config, plan, None, &self.clients, &mut results).await;
+        let findings = results.iter().flat_map(|result| result.looked.findings());
+        let harms = findings.filter(|finding| finding.seen.contains_key(AFFECTS));
+        let harms: Vec<_> = harms.map(|finding| format!("{}: {}", finding.subject, finding.verdict.reason())).collect();
+        let has_compared =
+            |result: &StepReadiness| result.looked.findings().iter().any(|own| own.measured.contains_key(COMPARED));
+        (!harms.is_empty() || results.iter().all(has_compared)).then_some(harms)
+    }
+
+    async fn check_step(
+        &self,
+        config: &ReadinessConfig,
+        plan: &PlanName,
+        step: &Step,
+        status: Option<&StatusView>,
+    ) -> StepReadiness {
         let result = match &step.work {
             Work::VerifyProbe { probe, .. } => check_probe(probe, status),
             Work::Action(spec) => match deferral_reason(step, spec) {
                 Some(result) => result,
-                None => self.check_action(config, step, spec).await,
+                None => self.check_action(config, plan, step, spec).await,
             },
             Work::Wait { .. } | Work::Approval { .. } | Work::Gather { .. } | Work::Task { .. } => StepCheck::Own,
         };
         StepReadiness { step: step.name.clone(), kind: step.work.kind(), looked: result }
     }
 
-    async fn check_action(&self, config: &ReadinessConfig, step: &Step, spec: &ActionSpec) -> StepCheck {
+    async fn check_action(
+        &self,
+        config: &ReadinessConfig,
+        plan: &PlanName,
+        step: &Step,
+        spec: &ActionSpec,
+    ) -> StepCheck {
         let subject = step.label().unwrap_or_else(|| spec.target.clone());
         let action = match providers::registry::build(spec, &self.clients) {
             Ok(action) => action,
@@ -273,7 +305,9 @@ impl Evaluator {
                 findings
                     .extend(keys::check_permissions(spec, &needs, &findings, &self.clients, permission_deadline).await);
             }
-            findings.into_iter().map(|finding| accepted::apply(finding, &config.table.accepts)).collect::<Vec<_>>()
+            let located = findings.into_iter().map(|finding| named_hosts::locate(config, plan, finding));
+            let service = config.service_of(plan);
+            located.map(|finding| accepted::apply(finding, service, &config.table.accepts)).collect::<Vec<_>>()
         };
         let Ok(findings) = tokio::time::timeout_at(deadline.into(), checks).await else {
             let reason = format!("no answer within {}", config.table.step_timeout);
@@ -298,7 +332,12 @@ impl Evaluator {
             simulate::check_permissions(spec, aws_needs, &self.clients, deadline),
             access_review::check_permissions(&needs.kubernetes, &self.clients, deadline)
         );
-        [iam_findings, kubernetes_findings].concat()
+        let mark = |finding: Finding, judge: &str| match finding.verdict {
+            Readiness::Ready => finding.with_measurement(PROVED_BY, judge),
+            Readiness::NotReady { .. } | Readiness::Unknown { .. } => finding,
+        };
+        let simulated = iam_findings.into_iter().map(|finding| mark(finding, "IAM's simulator"));
+        simulated.chain(kubernetes_findings.into_iter().map(|finding| mark(finding, "an access review"))).collect()
     }
 
     /// Returns the regions whose loss the plan must survive, and the findings on its dependencies.

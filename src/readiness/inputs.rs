@@ -5,17 +5,23 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::locations::Locator;
+use super::locations::{Locator, has_word, is_loopback, url_host};
+use super::receivers::reaches_operators;
 use crate::config::load::Loaded;
 use crate::config::raw;
 use crate::config::raw::{ANYWHERE, RegionRole};
 use kernel::model::{
-    Dependency, DependencyKind, DependencyLocation, EffectKind, Plan, PlanName, RegionName, ScenarioSettings,
-    ServiceName,
+    Dependency, DependencyKind, DependencyLocation, EffectKind, FailureDomain, Plan, PlanName, RegionName,
+    ScenarioSettings, ServiceName,
 };
 use kernel::plan::layout::{DaemonPlace, Layout};
 use kernel::plan::{Parts, home_region, is_pilot_light};
+use providers::notify::NotifyRoute;
 use providers::registry::{ProbeConfig, Receiver};
+use providers::sdk::config::values::arn::region_from_name;
+
+/// The kinds of receiver that their vendors run, outside the regions of any one customer.
+const VENDORS: [&str; 5] = ["pagerduty", "opsgenie", "jsm", "slack", "teams"];
 
 /// The plans to check, and the configuration needed to check them.
 #[derive(Clone, Debug)]
@@ -40,6 +46,12 @@ pub struct ReadinessConfig {
     pub quorum: u32,
     /// The receivers to check.
     pub(crate) receivers: BTreeMap<String, Receiver>,
+    /// The location of each receiver that reaches operators, also if its address is a secret.
+    pub(crate) receiver_places: BTreeMap<String, DependencyLocation>,
+    /// The failure domains of the servers of etcd, by endpoint.
+    pub(crate) store_domains: BTreeMap<String, FailureDomain>,
+    /// The hosts that the probes of several regions share, and that `[readiness]` does not place.
+    shared_hosts: BTreeSet<String>,
     /// The configured locations of hosts, from `[readiness]` and from probes with a region.
     host_locations: BTreeMap<String, DependencyLocation>,
     /// The positions in `scenarios` of those that name each plan, under any key.
@@ -58,7 +70,7 @@ pub struct ReadinessConfig {
     pub(crate) pilot_lights: HashMap<PlanName, RegionName>,
     /// The failover plans that would send the clients to the lost region, each with a description.
     pub(super) misrouted: HashMap<PlanName, String>,
-    pub(super) parts: Arc<Parts>,
+    pub(crate) parts: Arc<Parts>,
     pub(crate) loaded_at: Instant,
 }
 
@@ -88,6 +100,10 @@ impl ReadinessConfig {
             let region = probe.settings.region.clone()?;
             Some((probe_host(&probe.config(&loaded.additions))?, DependencyLocation::Region(region)))
         });
+        let from_probes: Vec<_> = from_probes.collect();
+        let of_probes: BTreeMap<_, _> = from_probes.iter().cloned().collect();
+        let shared = from_probes.iter().filter(|(host, place)| of_probes[host] != *place).map(|(host, _)| host.clone());
+        let shared_hosts = shared.filter(|host| !file.readiness.places.contains_key(host)).collect();
         let mut scenarios_by_plan = HashMap::<_, Vec<_>>::new();
         for (position, scenario) in loaded.settings.scenarios.iter().enumerate() {
             let plans = [&scenario.plan, &scenario.failback, &scenario.fence_returned].into_iter().flatten();
@@ -116,7 +132,10 @@ impl ReadinessConfig {
             DaemonPlace::Beside(region) => Some(region.as_str()),
             DaemonPlace::Named | DaemonPlace::Unknown => file.daemon.failure_domain.as_deref(),
         };
-        Self {
+        let mut config = Self {
+            receiver_places: BTreeMap::new(),
+            store_domains: locator.store_domains(),
+            shared_hosts,
             here: here.map_or(DependencyLocation::Unsaid, |domain| DependencyLocation::Region(domain.into())),
             evacuations: scenarios.iter().filter_map(evacuation).collect(),
             layout,
@@ -147,8 +166,54 @@ impl ReadinessConfig {
             quorum: loaded.settings.quorum,
             receivers: loaded.receivers(),
             // Explicit entries in `[readiness]` take precedence.
-            host_locations: from_probes.chain(configured).collect(),
+            host_locations: of_probes.into_iter().chain(configured).collect(),
+        };
+        let for_operators = file.notify.iter().filter(|(_, route)| reaches_operators(route));
+        config.receiver_places =
+            for_operators.map(|(name, route)| (name.clone(), config.place_of_receiver(name, route))).collect();
+        config
+    }
+
+    /// Returns where a host is, from `[readiness.places]`, the probes, or a region's name within its own.
+    pub(super) fn place_of(&self, host: &str) -> DependencyLocation {
+        let name = host.trim_end_matches('.').to_ascii_lowercase();
+        if is_loopback(&name) {
+            return DependencyLocation::Here;
         }
+        let unplaced =
+            Dependency { kind: DependencyKind::Endpoint, name: name.clone(), place: DependencyLocation::Unsaid };
+        let place = self.with_location(unplaced).place;
+        if place != DependencyLocation::Unsaid && !self.shared_hosts.contains(&name) {
+            return place;
+        }
+        let mut regions = self.scenarios.iter().filter_map(|scenario| Some(scenario.regions.as_ref()?.from.as_str()));
+        let region = region_from_name(&name).or_else(|| regions.find(|region| has_word(&name, region)));
+        region.map_or(DependencyLocation::Unsaid, |region| DependencyLocation::Region(region.into()))
+    }
+
+    fn place_of_receiver(&self, name: &str, route: &NotifyRoute) -> DependencyLocation {
+        let site = self.layout.receivers.iter().find(|site| site.name == name);
+        if let Some(domain) = site.and_then(|site| site.domain.as_ref()) {
+            return match domain.as_str() {
+                ANYWHERE => DependencyLocation::Anywhere,
+                region => DependencyLocation::Region(region.into()),
+            };
+        }
+        let url = route.webhook.as_ref().map(|own| &own.url).or(route.alertmanager.as_ref().map(|own| &own.url));
+        let host = match (url, &route.email) {
+            (Some(url), _) => url.read().ok().and_then(|url| url_host(&url)),
+            (None, Some(email)) => Some(email.host.clone()),
+            (None, None) => {
+                let is_vendor = route.kinds().iter().any(|kind| VENDORS.contains(kind));
+                return if is_vendor { DependencyLocation::Anywhere } else { DependencyLocation::Unsaid };
+            }
+        };
+        host.map_or(DependencyLocation::Unsaid, |host| self.place_of(&host))
+    }
+
+    /// Returns the service of a plan.
+    pub(super) fn service_of(&self, plan: &PlanName) -> Option<&ServiceName> {
+        self.scenarios_naming(plan).next().map(|scenario| &scenario.service)
     }
 
     /// False if plans are checked only on request.
@@ -229,12 +294,12 @@ fn certificate_files(file: &raw::File) -> Vec<(&'static str, PathBuf)> {
 
 /// The `host:port` of each member of etcd, and the authority of their certificates.
 #[derive(Clone, Debug)]
-pub(super) struct EtcdServers {
-    pub(super) endpoints: Vec<String>,
-    pub(super) ca_file: Option<PathBuf>,
+pub(crate) struct EtcdServers {
+    pub(crate) endpoints: Vec<String>,
+    pub(crate) ca_file: Option<PathBuf>,
 }
 
-fn etcd_servers(file: &raw::File) -> Option<EtcdServers> {
+pub(crate) fn etcd_servers(file: &raw::File) -> Option<EtcdServers> {
     let raw::StateAddress::Etcd { endpoints, .. } = raw::StateAddress::parse(&file.daemon.state)? else { return None };
     Some(EtcdServers { endpoints, ca_file: file.etcd.as_ref()?.tls.as_ref()?.ca_file.clone() })
 }

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::receivers::reaches_operators;
 use crate::config::load::Loaded;
 use crate::config::raw::StateAddress;
-use kernel::model::{EffectKind, RegionName, ScenarioSettings};
+use kernel::model::{EffectKind, FailureDomain, RegionName, ScenarioSettings};
 use kernel::plan::layout::{DaemonPlace, Layout, Site};
 use kernel::plan::{left_region, target_region};
 use providers::aws::sns::client::topic_region;
@@ -118,6 +118,21 @@ impl<'a> Locator<'a> {
         file.members.iter().map(|(name, member)| site(name, Some(member.domain.clone()))).collect()
     }
 
+    /// Returns the failure domain of each server of etcd that has a known one, by its endpoint.
+    pub(super) fn store_domains(&self) -> BTreeMap<String, FailureDomain> {
+        let file = &self.loaded.file;
+        let Some(StateAddress::Etcd { endpoints, .. }) = StateAddress::parse(&file.daemon.state) else {
+            return BTreeMap::new();
+        };
+        let domain = |endpoint: String| {
+            let host = endpoint_host(&endpoint).filter(|host| !is_loopback(host))?;
+            let beside = file.members.values().find(|member| url_host(&member.url).as_ref() == Some(&host));
+            let domain = beside.map(|member| member.domain.clone()).or_else(|| self.locate(&host))?;
+            Some((endpoint, domain.as_str().into()))
+        };
+        endpoints.into_iter().filter_map(domain).collect()
+    }
+
     fn locate_receiver(&self, receiver: &NotifyRoute) -> Option<String> {
         let host = match receiver {
             NotifyRoute { sns: Some(sns), .. } => {
@@ -168,16 +183,16 @@ fn normalize(host: &str) -> String {
 }
 
 /// True if `word` is a part of the name between dots or hyphens.
-fn has_word(name: &str, word: &str) -> bool {
+pub(super) fn has_word(name: &str, word: &str) -> bool {
     format!("-{}-", name.replace('.', "-")).contains(&format!("-{word}-"))
 }
 
-fn is_loopback(host: &str) -> bool {
+pub(super) fn is_loopback(host: &str) -> bool {
     let address = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
     host == "localhost" || address.is_ok_and(|address| address.is_loopback())
 }
 
-fn url_host(url: &str) -> Option<String> {
+pub(super) fn url_host(url: &str) -> Option<String> {
     url::Url::parse(url).ok()?.host_str().map(normalize)
 }
 

@@ -152,7 +152,7 @@ if MODE == "approve":
     read_everything()
     assert daemon.cli("reprotect", "--region", "east", "--yes").returncode == 0
 until("the standbys", lambda: told("east is a standby again for 3 services"))
-until("protection", lambda: told("able to fail over again"))
+until("protection", lambda: told({"approve": "3 services are protected", "auto": "able to fail over again"}[MODE]))
 read_everything()
 
 subjects = [page["subject"] for page in pages]

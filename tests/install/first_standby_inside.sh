@@ -120,8 +120,9 @@ play 7
 has_posts west 1
 play_on 8 east
 play_on 8 west '/on the primary/d'
-within 60 eval 'failoverd readiness --now && protected east'
+within 60 failoverd readiness --now
 play 9
+within 60 protected east
 [ "$(failoverd readiness | wc -l)" = 1 ]
 write east
 play 10

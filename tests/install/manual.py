@@ -210,7 +210,7 @@ class Terminal:
         self.start_redis(7001)
         self.start_redis(7002, "--replicaof 127.0.0.1 7001")
         self.run("redis-cli -p 7001 set order:1 book; failoverd run 2>failoverd.log &")
-        self.expect("failoverd services", "shop east yes west (ready)")
+        self.expect("failoverd notify test --resolve-after 0s && failoverd services", "shop east yes west (ready)")
 
 
 def examples(terminal: Terminal) -> None:

@@ -17,7 +17,7 @@ pub(super) fn lines(cx: &Inputs<'_>) -> Vec<Line> {
         });
         return merge_alike(unproved.collect());
     };
-    let line = |ClaimView { claim, state, evidence, at }: &ClaimView| {
+    let line = |ClaimView { claim, state, evidence, at, .. }: &ClaimView| {
         let tone = match state {
             ClaimState::Proved => Tone::Good,
             ClaimState::NotProved => Tone::Plain,

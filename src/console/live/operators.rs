@@ -8,7 +8,8 @@ use super::inputs::{Inputs, incident_subject};
 use kernel::model::access::{is_same_person, person_name};
 use kernel::model::time_format::format_deadline;
 use kernel::model::{Decision, EventName, HoldReason, IncidentId, Readiness};
-use kernel::report::view::{EscalationView, GuardView, IncidentView};
+use kernel::report::protection::Reason;
+use kernel::report::view::{EscalationView, GuardView, IncidentView, StandbyState};
 use kernel::wording::holds::describe_hold;
 use kernel::wording::names::PlanNames;
 use kernel::{OpenOrder, OperatorCommand};
@@ -217,12 +218,18 @@ pub(super) fn unprotected(cx: &Inputs<'_>) -> Vec<Line> {
     if !is_quiet {
         return Vec::new();
     }
-    merge_alike(
-        cx.services
-            .iter()
-            .filter_map(|service| Some((Tone::Warn, service.name, service.unprotected?.detail.clone())))
-            .collect(),
-    )
+    let detail = |service: &Service<'_>| {
+        let why = service.unprotected?;
+        // Those that only inherit a missing standby share one line, so that the button which restores it stays in sight.
+        let mut standbys = service.placement.into_iter().flat_map(|placement| &placement.standbys);
+        let only_waits = cx.services.len() > 1
+            && !service.scenario.after.is_empty()
+            && why.reason == Reason::NeedsReprotect
+            && service.placement.is_some()
+            && standbys.all(|standby| standby.state == StandbyState::Ready);
+        Some(if only_waits { "it would wait for a service that is unprotected".to_owned() } else { why.detail.clone() })
+    };
+    merge_alike(cx.services.iter().filter_map(|service| Some((Tone::Warn, service.name, detail(service)?))).collect())
 }
 
 pub(super) fn daemon(cx: &Inputs<'_>) -> Vec<Line> {

@@ -14,10 +14,10 @@ use crate::console::Access;
 use crate::daemon::error::BuildError;
 use crate::daemon::servers::console;
 use kernel::model::{Audience, Notice};
-use providers::notify::NotifyFrom;
 use providers::notify::receivers::s3::Bucket;
+use providers::notify::{NotifyFrom, NotifyRoute};
 use providers::sdk::clients::Clients;
-use providers::sdk::traits::{AnyNotifier, Notifier, SendError, Threads};
+use providers::sdk::traits::{AnyNotifier, Notifier, SendError, SendErrorKind, Threads};
 
 /// Builds the receivers.
 ///
@@ -57,6 +57,8 @@ pub(crate) fn build_routes(
                 min_importance: route.from.unwrap_or(NotifyFrom::Page),
                 notifier: Arc::new(AnnotatingNotifier {
                     inner: notifier,
+                    name: name.clone(),
+                    settings: route.clone(),
                     access: access
                         .clone()
                         .filter(|_| route.approver.is_some() || route.audience() == Audience::Internal),
@@ -75,9 +77,12 @@ pub(crate) fn build_routes(
 }
 
 /// A notifier that adds the plans that are not ready and a console link to its notices. The link is signed if the receiver
-/// belongs to one approver. It is generated at delivery time, so that none is stored in the outbox.
+/// belongs to one approver. It is generated at delivery time, so that none is stored in the outbox. It also tells readiness
+/// how the receiver has answered.
 struct AnnotatingNotifier {
     inner: Box<dyn AnyNotifier>,
+    name: String,
+    settings: NotifyRoute,
     /// `None` if the receiver gets no links.
     access: Option<Arc<Access>>,
     approver: Option<String>,
@@ -85,6 +90,12 @@ struct AnnotatingNotifier {
 }
 
 impl AnnotatingNotifier {
+    fn record(&self, result: Result<(), &str>) {
+        if let Some(daemon) = self.daemon.get() {
+            daemon.readiness.record_delivery(&self.name, &self.settings, result);
+        }
+    }
+
     fn annotate(&self, notice: &Notice) -> Notice {
         let mut notice = notice.clone();
         if let Some(daemon) = self.daemon.get() {
@@ -102,12 +113,21 @@ impl AnnotatingNotifier {
 
 impl Notifier for AnnotatingNotifier {
     async fn deliver(&self, notice: &Notice) -> Result<(), String> {
-        self.inner.deliver(&self.annotate(notice)).await
+        let result = self.inner.deliver(&self.annotate(notice)).await;
+        self.record(result.as_ref().copied().map_err(String::as_str));
+        result
     }
 
     async fn send(&self, notices: &[Notice]) -> Result<(), SendError> {
         let annotated: Vec<Notice> = notices.iter().map(|notice| self.annotate(notice)).collect();
-        self.inner.send(&annotated).await
+        let result = self.inner.send(&annotated).await;
+        match &result {
+            Ok(()) => self.record(Ok(())),
+            // A receiver that asks for a pause has neither accepted nor refused.
+            Err(SendError { kind: SendErrorKind::Throttled(_), .. }) => {}
+            Err(error) => self.record(Err(&error.reason)),
+        }
+        result
     }
 
     fn delivery_timeout(&self) -> Duration {

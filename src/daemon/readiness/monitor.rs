@@ -1,36 +1,43 @@
 //! Checks the readiness of all plans in the background: after startup, after a reload, on request and every few
 //! minutes. Between these rounds it renews the results that decide protection.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::path::PathBuf;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::claims::Knowledge;
+use super::claims::{Knowledge, Observations};
+use super::deliveries::{Audience, Deliveries, needs_approver};
 use super::receivers::{ALERT_PREFIX, monitor_receivers, not_ready};
+use super::rehearsals::Rehearsals;
 use super::renewals::{Renewals, is_disturbed};
 use super::results::Results;
 use super::router_proofs::RouterProofs;
-use crate::daemon::clock::Clock;
+use super::store_health::{StoreHealth, watch_store};
+use crate::daemon::clock::{Clock, wall_now};
+use crate::readiness::receivers::written_digest;
 use crate::readiness::{
     Evaluator, Packed, PackedBaseline, PeerCertificates, PlannedRun, ReadinessConfig, Standbys, StatusSummary,
-    is_dormant,
+    baseline_path, is_dormant,
 };
-use crate::store::etcd::Ability;
+use crate::store::etcd::{Ability, EtcdSettings};
 use crate::store::is_disk_full;
+use crate::sync::lock;
 use kernel::Engine;
 use kernel::model::{
-    Alert, AlertCause, AlertKey, Importance, Notice, NoticeKind, Now, PlanName, PlanReadiness, Readiness, RunKind,
-    ScenarioSettings, Symptom,
+    Alert, AlertCause, AlertKey, Importance, Mode, Notice, NoticeKind, Now, PlanName, PlanReadiness, Readiness,
+    RunKind, ScenarioName, ScenarioSettings, ServiceName, Symptom,
 };
+use kernel::plan::left_region;
 use kernel::report::protection::{BrokenClaims, Protection, Reason, Unprotected};
 use kernel::report::readiness::{ReadinessChange, next_due, readiness_change};
 use kernel::report::view::{ReadinessView, ReceiverReadiness, ServiceClaims, StatusView};
 use kernel::wording::names::PlanNames;
-use providers::notify::NotifyFrom;
+use providers::notify::{NotifyFrom, NotifyRoute};
 use providers::sdk::clients::{Clients, in_background};
 
 /// Delay before the first check. By then the probes have reported, and a daemon started during an outage has begun its
@@ -51,6 +58,8 @@ const MAX_WORKERS: usize = 32;
 const STATUS_WAIT: Duration = Duration::from_secs(2);
 /// Maximum time that a command waits for the precheck of its plan.
 const PRECHECK_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum number of differences that the refusal of a move names.
+const MAX_NAMED_HARMS: usize = 3;
 /// Capacity of the queue of notices to the event loop.
 const NOTICE_QUEUE_CAPACITY: usize = 64;
 
@@ -64,19 +73,24 @@ struct Shared {
     check_requested: Notify,
     results: Mutex<Results>,
     receivers: watch::Receiver<Vec<ReceiverReadiness>>,
+    deliveries: Deliveries,
+    rehearsals: Mutex<Rehearsals>,
+    /// The services whose plan the engine itself has found not ready, in the last status. Their notice never waits.
+    unready_by_engine: Mutex<BTreeSet<ServiceName>>,
+    store: watch::Receiver<StoreHealth>,
+    store_check_requested: Arc<Notify>,
     /// A file on the disk of the journal.
     state_file: PathBuf,
 }
 
 impl ReadinessMonitor {
-    /// Starts the readiness task. `baseline_path` is the file that persists results across restarts, and `presented`
-    /// holds the certificates of other vantages. Notices arrive on the returned channel, and the event loop must store
-    /// them.
+    /// Starts the readiness task. Results are kept beside `state_file` across restarts, and `presented` holds the
+    /// certificates of other vantages. Notices arrive on the returned channel, and the event loop must store them.
     pub(crate) fn start(
         config: ReadinessConfig,
         clients: Arc<Clients>,
         status: watch::Receiver<Arc<StatusView>>,
-        baseline_path: PathBuf,
+        (state_file, etcd): (&Path, Option<EtcdSettings>),
         presented: PeerCertificates,
         stop: CancellationToken,
     ) -> (Self, mpsc::Receiver<Notice>) {
@@ -85,6 +99,14 @@ impl ReadinessMonitor {
         let (receivers_tx, receivers) = watch::channel(Vec::new());
         let receiver_task =
             monitor_receivers(config.subscribe(), Arc::clone(&clients), receivers_tx, notice_tx.clone());
+        let ((store_tx, store), store_check_requested) =
+            (watch::channel(StoreHealth::default()), Arc::new(Notify::new()));
+        let store_task = watch_store(
+            config.subscribe(),
+            (state_file.to_owned(), etcd),
+            Arc::clone(&store_check_requested),
+            store_tx,
+        );
         let routers = RouterProofs::new(Arc::clone(&clients), status.clone());
         let evaluator = Evaluator::new(clients, presented);
         let monitor = Self(Arc::new(Shared {
@@ -93,7 +115,12 @@ impl ReadinessMonitor {
             check_requested: Notify::new(),
             results: Mutex::default(),
             receivers,
-            state_file: baseline_path.clone(),
+            deliveries: Deliveries::beside(state_file),
+            rehearsals: Mutex::default(),
+            unready_by_engine: Mutex::default(),
+            store,
+            store_check_requested,
+            state_file: state_file.to_owned(),
         }));
         let task = ReadinessTask {
             monitor: monitor.clone(),
@@ -102,7 +129,7 @@ impl ReadinessMonitor {
             standbys: Standbys::default(),
             routers,
             baseline: PackedBaseline::default(),
-            baseline_path,
+            baseline_path: baseline_path(state_file),
             notices: notice_tx,
             clock: Clock::new(),
             round: VecDeque::new(),
@@ -116,6 +143,7 @@ impl ReadinessMonitor {
                 () = stop.cancelled() => {}
                 () = task.run() => {}
                 () = receiver_task => {}
+                () = store_task => {}
             }
         });
         (monitor, notices)
@@ -125,8 +153,10 @@ impl ReadinessMonitor {
     pub(crate) async fn first_obstacles<'a>(&self, runs: &'a [PlannedRun]) -> Option<(&'a PlanName, Vec<String>)> {
         let config = Arc::clone(&self.0.config.borrow());
         for run in runs {
-            let mut obstacles = self.0.evaluator.obstacles(&config, run, Instant::now() + PRECHECK_TIMEOUT).await;
-            obstacles.extend(self.harm_of(&config, run));
+            let deadline = Instant::now() + PRECHECK_TIMEOUT;
+            let (mut obstacles, harms) =
+                tokio::join!(self.0.evaluator.obstacles(&config, run, deadline), self.harms_of(&config, run, deadline));
+            obstacles.extend(harms.into_iter().take(MAX_NAMED_HARMS));
             if !obstacles.is_empty() {
                 return Some((&run.plan, obstacles));
             }
@@ -134,14 +164,91 @@ impl ReadinessMonitor {
         None
     }
 
-    /// Returns the difference that refuses a switchover. It is the last result, since that knows the difference's age.
-    fn harm_of(&self, config: &ReadinessConfig, run: &PlannedRun) -> Option<String> {
+    /// Compares the sides of a switchover afresh, and returns the differences that refuse it. If that fails, the
+    /// last result counts.
+    async fn harms_of(&self, config: &ReadinessConfig, run: &PlannedRun, deadline: Instant) -> Vec<String> {
         let is_switchover = |scenario: &&ScenarioSettings| {
             scenario.regions.as_ref().is_some_and(|pair| pair.switchover.as_ref() == Some(&run.plan))
         };
-        let failover = config.scenarios_naming(&run.plan).find(is_switchover)?.plan.as_ref()?;
-        let harm = self.results().harm(config, failover).filter(|_| run.kind == RunKind::Graceful)?.to_owned();
-        Some(format!("{harm}; once it is corrected: `failoverd readiness --now`"))
+        let scenario = config.scenarios_naming(&run.plan).find(is_switchover).filter(|_| run.kind == RunKind::Graceful);
+        let Some(failover) = scenario.and_then(|scenario| scenario.plan.as_ref()) else { return Vec::new() };
+        let mut comparisons = Vec::new();
+        for checked in self.results().comparisons(config, failover) {
+            let Some(plan) = config.plan(&checked.summary.plan) else { continue };
+            let steps: Vec<_> = checked.evidence.comparing_steps.iter().cloned().collect();
+            let last: Vec<String> = checked.evidence.harms.iter().map(|(_, harm)| harm.clone()).collect();
+            comparisons.push(async move {
+                let fresh = tokio::time::timeout_at(deadline.into(), self.0.evaluator.harms(config, plan, &steps));
+                fresh.await.ok().flatten().unwrap_or(last)
+            });
+        }
+        futures::future::join_all(comparisons).await.concat()
+    }
+
+    /// Returns the failovers whose target would fail clients, of the services that have a choice of targets.
+    pub(crate) fn unlike_standbys(&self, status: &StatusView) -> BTreeSet<ScenarioName> {
+        if status.placements.iter().all(|placement| placement.standbys.len() < 2) {
+            return BTreeSet::new();
+        }
+        let (config, results) = (Arc::clone(&self.0.config.borrow()), self.results());
+        let views = status.scenarios.iter();
+        let unlike = views.filter(|view| view.plan.as_ref().is_some_and(|plan| results.is_unlike(&config, plan)));
+        unlike.map(|view| view.name.clone()).collect()
+    }
+
+    /// Returns the protection as it is announced. A difference that may be a rolling change is no news yet, for its own
+    /// service and for those that would wait for that one.
+    pub(crate) fn protection_to_announce<'a>(&self, status: &'a StatusView) -> Cow<'a, [Protection]> {
+        let mut protections = status.protection_to_announce();
+        if protections.iter().all(|own| own.reason() != Some(Reason::PlanNotReady)) {
+            return protections;
+        }
+        let (config, results) = (Arc::clone(&self.0.config.borrow()), self.results());
+        let unready_by_engine = lock(&self.0.unready_by_engine).clone();
+        let mut waiting = BTreeSet::<&ServiceName>::new();
+        loop {
+            let before = waiting.len();
+            for view in &status.scenarios {
+                let Some((service, plan)) = view.service.as_ref().zip(view.plan.as_ref()) else { continue };
+                let Ok(index) = protections.binary_search_by(|own| own.service.cmp(service)) else { continue };
+                if protections[index].reason() != Some(Reason::PlanNotReady)
+                    || unready_by_engine.contains(service)
+                    || status.placement(service).is_some_and(|placement| placement.scenario != view.name)
+                {
+                    continue;
+                }
+                let is_own_plan_ready = results.summary(plan).is_some_and(|last| last.verdict == Readiness::Ready);
+                let only_waits = is_own_plan_ready
+                    && !results.is_unlike(&config, plan)
+                    && view.after.iter().any(|other| waiting.contains(other));
+                if only_waits || results.notice_waits(&config, plan) {
+                    let quiet = Unprotected { reason: Reason::WarmingUp, detail: String::new() };
+                    protections.to_mut()[index].unprotected = Some(quiet);
+                    waiting.insert(service);
+                }
+            }
+            if waiting.len() == before {
+                return protections;
+            }
+        }
+    }
+
+    /// Returns the importance of the notice that a service is unprotected. It pages if no receiver would get it otherwise.
+    pub(crate) fn importance_of_broken_claim(&self) -> Importance {
+        let config = Arc::clone(&self.0.config.borrow());
+        let mut routes = config.receiver_places.keys().filter_map(|name| config.receivers.get(name)).peekable();
+        let is_unheard = routes.peek().is_some() && routes.all(|own| own.route.from != Some(NotifyFrom::Info));
+        if is_unheard { Importance::Page } else { self.importance() }
+    }
+
+    /// Records one attempt to deliver to a receiver that has the settings `route`.
+    pub(crate) fn record_delivery(&self, name: &str, route: &NotifyRoute, result: Result<(), &str>) {
+        self.0.deliveries.record(name, route, result, wall_now());
+    }
+
+    /// Returns the digest of a receiver's settings, as they were loaded.
+    pub(crate) fn receiver_digest(&self, name: &str) -> Option<String> {
+        self.0.config.borrow().receivers.get(name).map(|receiver| written_digest(&receiver.route))
     }
 
     /// Returns the importance of a notice that a plan is not ready or a service is unprotected.
@@ -165,13 +272,14 @@ impl ReadinessMonitor {
         let is_broken = pairs.any(|pair| engine.has_symptom(&pair.standby, Symptom::ReplicationBroken));
         match protection.reason() {
             Some(Reason::NeedsReprotect) if is_broken => Some(Importance::Page),
-            Some(Reason::StateInDoubt) if is_disk_full(&self.0.state_file) => Some(Importance::Page),
+            Some(Reason::StateInDoubt) if self.disk_problem().is_some() => Some(Importance::Page),
             _ => None,
         }
     }
 
     /// Replaces the plans, which are then checked as soon as possible.
     pub(crate) fn reconfigure(&self, config: ReadinessConfig) {
+        self.0.deliveries.forget_failures();
         self.0.config.send_replace(Arc::new(config));
     }
 
@@ -200,7 +308,10 @@ impl ReadinessMonitor {
         broken: &[BrokenClaims],
     ) -> Vec<ServiceClaims> {
         let config = Arc::clone(&self.0.config.borrow());
-        Knowledge::new((engine, now), &config, status, &self.results()).claims(broken)
+        let (store, mut rehearsals) = (self.0.store.borrow().clone(), lock(&self.0.rehearsals));
+        let observed =
+            Observations { deliveries: &self.0.deliveries, store: &store, rehearsals: (&mut *rehearsals).into() };
+        Knowledge::new((engine, now), &config, status, &self.results()).claims(broken, &observed)
     }
 
     /// False if plans are checked only on request.
@@ -217,15 +328,45 @@ impl ReadinessMonitor {
     pub(crate) fn status(&self, engine: &Engine, now: Now) -> (StatusView, Vec<BrokenClaims>) {
         let config = Arc::clone(&self.0.config.borrow());
         let (status, broken) = engine.status_with_claims(&config.layout, now);
+        let unready = status.protection.iter().filter(|own| own.reason() == Some(Reason::PlanNotReady));
+        *lock(&self.0.unready_by_engine) = unready.map(|own| own.service.clone()).collect();
         let mut status = self.results().apply_to(&config, status);
-        if is_disk_full(&self.0.state_file) {
-            let detail =
-                "the disk of the daemon's state is full, and only a reserve is left to record a failover; make room";
+        self.mark_undecidable(engine, &config, &mut status);
+        if let Some(detail) = self.disk_problem() {
             for protection in &mut status.protection {
-                protection.unprotected = Some(Unprotected { reason: Reason::StateInDoubt, detail: detail.to_owned() });
+                protection.unprotected = Some(Unprotected { reason: Reason::StateInDoubt, detail: detail.clone() });
             }
         }
         (status, broken)
+    }
+
+    fn disk_problem(&self) -> Option<String> {
+        let full = "the disk of the daemon's state is full, and only a reserve is left to record a failover; make room";
+        if is_disk_full(&self.0.state_file) { Some(full.to_owned()) } else { self.0.store.borrow().disk_problem() }
+    }
+
+    /// Takes the protection from the services whose failover could not be recorded, or would wait for an approver who
+    /// is never paged.
+    fn mark_undecidable(&self, engine: &Engine, config: &ReadinessConfig, status: &mut StatusView) {
+        let (store, settings, mut obstacles) = (self.0.store.borrow().clone(), engine.settings(), HashMap::new());
+        for view in status.scenarios.iter().filter(|view| view.plan.is_some()) {
+            let Some((service, region)) = view.service.as_ref().zip(view.region.as_ref()) else { continue };
+            let obstacle = obstacles.entry((region, &view.severity, needs_approver(view))).or_insert_with(|| {
+                let unheard = || self.0.deliveries.obstacle(config, &Audience::of(config, settings, view));
+                let problem = store.quorum_problem(config, region.as_str());
+                if problem.is_none() && needs_approver(view) { unheard() } else { problem }
+            });
+            if let Some(detail) = obstacle
+                && let Ok(index) = status.protection.binary_search_by(|own| own.service.cmp(service))
+                && status.protection[index].reason().is_none_or(|reason| reason > Reason::Blind)
+                && (view.mode != Mode::AlertOnly || status.protection[index].unprotected.is_some())
+                // A plan that repairs something in place is not meant for the loss of its region.
+                && settings.scenario(&view.name).is_some_and(|own| left_region(settings, own).is_some())
+            {
+                status.protection[index].unprotected =
+                    Some(Unprotected { reason: Reason::Blind, detail: detail.clone() });
+            }
+        }
     }
 
     /// True until the plan or receiver of the alert `key` is found ready or is removed.
@@ -254,6 +395,7 @@ impl ReadinessMonitor {
     pub(crate) fn request_check(&self) -> u64 {
         let results = self.results();
         self.0.check_requested.notify_one();
+        self.0.store_check_requested.notify_one();
         // A round in progress may already have checked something that was fixed since.
         results.rounds + if results.is_round_active { 2 } else { 1 }
     }
@@ -462,9 +604,12 @@ impl ReadinessTask {
             let packed = self.monitor.results().plans.get(&name).map(|checked| checked.readiness.clone());
             let Some((plan, packed)) = packed.as_ref().and_then(Packed::unpack).zip(packed) else { continue };
             let was_notified = notified.remove(&name);
+            let may_pass = self.monitor.results().plans.get(&name).is_some_and(|checked| checked.evidence.notice_waits);
             let (transition, is_notified) = match readiness_change(was_notified, &plan.verdict) {
-                // It is reported after the window, if it is still not ready.
-                (Some(ReadinessChange::NotReady), _) if in_maintenance.contains(&plan.plan) => (None, false),
+                // It is reported after the window or the rolling change, if it is still not ready.
+                (Some(ReadinessChange::NotReady), _) if may_pass || in_maintenance.contains(&plan.plan) => {
+                    (None, false)
+                }
                 // The notice about its service's protection, or about another of its plans, says it all.
                 (Some(ReadinessChange::NotReady), _)
                     if service_of(&name)

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::evidence::Evidence;
+use super::plan_evidence::PlanEvidence;
 use super::situation::situation;
 use crate::readiness::{Packed, ReadinessConfig};
-use kernel::model::{Aspect, Finding, Plan, PlanName, PlanReadiness, Readiness, WallTime};
+use kernel::model::{Aspect, Finding, Plan, PlanName, PlanReadiness, Readiness, StepName, WallTime};
 use kernel::report::protection::{Reason, Unprotected};
-use kernel::report::readiness::{combine, has_unchecked_move};
+use kernel::report::readiness::{combine, has_unchecked_move, is_dispensable};
 use kernel::report::view::{PlanReadinessView, ScenarioView, StandbyState, StatusView};
 use kernel::wording::names::PlanNames;
 use providers::sdk::readiness::database::Question;
@@ -31,7 +31,11 @@ pub(super) struct CheckedPlan {
     pub(super) readiness: Packed,
     /// The permission that it lacks.
     denial: Option<String>,
-    pub(super) evidence: Evidence,
+    /// A command that does not run from this machine.
+    failing_command: Option<String>,
+    pub(super) evidence: PlanEvidence,
+    /// The steps whose last comparison has found harm. That stays true of a standby while its primary is down.
+    unlike_steps: BTreeSet<StepName>,
     pub(super) summary: PlanReadinessView,
     /// The verdict without the findings that do not concern the service itself.
     deciding: Readiness,
@@ -55,16 +59,46 @@ impl Results {
             Readiness::Unknown { .. } => earlier_failure,
         };
         let denial = if readiness.verdict == Readiness::Ready { None } else { denial(&readiness) };
-        let (evidence, readiness) = (Evidence::of(plan, &readiness), Packed::new(&readiness));
-        let checked = CheckedPlan { readiness, denial, evidence, summary, deciding, failing_since, was_steady };
+        let (evidence, failing_command) = (PlanEvidence::of(plan, &readiness), failing_command(plan, &readiness));
+        let mut unlike_steps = self.plans.get(&plan.name).map(|last| last.unlike_steps.clone()).unwrap_or_default();
+        unlike_steps.retain(|step| !evidence.comparing_steps.contains(step) && plan.step(step).is_some());
+        unlike_steps.extend(evidence.harms.iter().map(|(step, _)| step.clone()));
+        let checked = CheckedPlan {
+            readiness: Packed::new(&readiness),
+            denial,
+            failing_command,
+            evidence,
+            unlike_steps,
+            summary,
+            deciding,
+            failing_since,
+            was_steady,
+        };
         self.plans.insert(plan.name.clone(), checked);
     }
 
-    /// Returns a difference between the two sides of a failover after which clients would fail. A database is compared
-    /// by the step that would make it a standby afterwards, because that knows both servers.
-    pub(super) fn harm(&self, config: &ReadinessConfig, failover: &PlanName) -> Option<&str> {
-        let mut plans = [failover].into_iter().chain(config.ways_back.get(failover));
-        plans.find_map(|plan| self.plans.get(plan)?.evidence.harm.as_deref())
+    /// Returns the results that compare the two sides of a failover. A database is compared by the step that would make
+    /// it a standby afterwards, because that knows both servers.
+    pub(super) fn comparisons(&self, config: &ReadinessConfig, failover: &PlanName) -> Vec<&CheckedPlan> {
+        [failover].into_iter().chain(config.ways_back.get(failover)).filter_map(|plan| self.plans.get(plan)).collect()
+    }
+
+    /// True if clients would fail after this failover, as far as the last comparison shows.
+    pub(super) fn is_unlike(&self, config: &ReadinessConfig, failover: &PlanName) -> bool {
+        self.comparisons(config, failover).iter().any(|checked| !checked.unlike_steps.is_empty())
+    }
+
+    /// True if this failover fails for nothing but differences that may still be a rolling change.
+    pub(super) fn notice_waits(&self, config: &ReadinessConfig, failover: &PlanName) -> bool {
+        let plans = self.comparisons(config, failover);
+        plans.iter().any(|own| own.evidence.notice_waits)
+            && plans.iter().all(|own| own.evidence.notice_waits || !matches!(own.deciding, Readiness::NotReady { .. }))
+    }
+
+    /// Returns a difference between the two sides of a failover after which clients would fail.
+    fn harm(&self, config: &ReadinessConfig, failover: &PlanName) -> Option<&str> {
+        let mut plans = self.comparisons(config, failover).into_iter();
+        plans.find_map(|checked| Some(checked.evidence.harms.first()?.1.as_str()))
     }
 
     /// Returns the failing plans that are due for another check. Most causes pass quickly, and until the next round their
@@ -83,6 +117,11 @@ impl Results {
     /// Returns the permission that this process lacks for the plan.
     pub(super) fn denial(&self, plan: &PlanName) -> Option<String> {
         self.plans.get(plan)?.denial.clone()
+    }
+
+    /// Returns what keeps this process from running the plan, and may not keep another member from it.
+    pub(super) fn own_obstacle(&self, plan: &PlanName) -> Option<String> {
+        self.denial(plan).or_else(|| self.plans.get(plan)?.failing_command.clone())
     }
 
     /// Adds the results to a status, with their effect on protection.
@@ -197,6 +236,18 @@ fn denial(plan: &PlanReadiness) -> Option<String> {
         finding.aspect == Aspect::Permitted && !spares_service(finding) && !finding.seen.contains_key(AFFECTS)
     };
     match combine(plan.findings().filter(|(_, finding)| is_permission(finding))) {
+        Readiness::NotReady { reason } => Some(reason),
+        Readiness::Ready | Readiness::Unknown { .. } => None,
+    }
+}
+
+/// Each member runs a plan's commands on its own machine, with its own programs and keys.
+fn failing_command(plan: &Plan, readiness: &PlanReadiness) -> Option<String> {
+    let is_command = |name: &StepName| {
+        let step = plan.step(name).filter(|step| !is_dispensable(step));
+        step.and_then(|step| step.work.action()).is_some_and(|spec| spec.kind.as_str() == "exec.run")
+    };
+    match combine(readiness.findings().filter(|(step, _)| step.is_some_and(is_command))) {
         Readiness::NotReady { reason } => Some(reason),
         Readiness::Ready | Readiness::Unknown { .. } => None,
     }

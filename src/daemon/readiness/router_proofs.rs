@@ -20,7 +20,7 @@ use kernel::report::readiness::{combine, is_dispensable};
 use kernel::report::view::StatusView;
 use providers::registry::{StepAction, build};
 use providers::sdk::clients::Clients;
-use providers::sdk::readiness::NOT_PROVED;
+use providers::sdk::readiness::{NOT_PROVED, PROVED_BY};
 use providers::sdk::traits::{ActionContext, Authority, Denied};
 
 const VALID_FOR: Duration = Duration::from_hours(24);
@@ -68,7 +68,7 @@ enum Answer {
 /// The last answer of a router.
 #[derive(Clone)]
 struct Proof {
-    /// `None` for a router that has no such write. Its step has read it, and that counts.
+    /// `None` for a router that has no such write. Only a run proves its step.
     finding: Option<Finding>,
     valid_until: Instant,
 }
@@ -112,7 +112,10 @@ impl RouterProofs {
         let subject = format!("update of {}", route.target);
         let (finding, valid_for) = match self.write(&key, route).await {
             Ok(Answer::HasNoWrite) => (None, VALID_FOR),
-            Ok(Answer::Accepted) => (Some(Finding::ready(subject, Aspect::Permitted)), VALID_FOR),
+            Ok(Answer::Accepted) => {
+                let finding = Finding::ready(subject, Aspect::Permitted);
+                (Some(finding.with_measurement(PROVED_BY, "a write that changed nothing")), VALID_FOR)
+            }
             Ok(Answer::Refused(reason)) => {
                 (Some(Finding::not_ready(subject, Aspect::Permitted, reason)), Duration::ZERO)
             }

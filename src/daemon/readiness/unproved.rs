@@ -87,8 +87,18 @@ mod tests {
     #[test]
     fn lasting_doubts_share_one_notice_that_a_restart_does_not_repeat() {
         let (dir, at) = (tempfile::tempdir().unwrap(), WallTime(0));
-        let claim = ClaimView { claim: Claim::IsAlike, state: ClaimState::NotProved, evidence: "unread".into(), at };
-        let services = ["cart", "shop"].map(|name| ServiceClaims { service: name.into(), claims: vec![claim.clone()] });
+        let claim = ClaimView {
+            claim: Claim::IsAlike,
+            state: ClaimState::NotProved,
+            evidence: "unread".into(),
+            at,
+            details: Vec::new(),
+        };
+        let services = ["cart", "shop"].map(|name| ServiceClaims {
+            service: name.into(),
+            claims: vec![claim.clone()],
+            unlike: Vec::new(),
+        });
         let start = || UnprovedNotices::beside(&dir.path().join("state.db"));
         let subjects = |notices: &mut UnprovedNotices| [(); 3].map(|()| Some(notices.update(at, &services)?.subject));
         let mut notices = start();

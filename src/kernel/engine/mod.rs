@@ -282,6 +282,10 @@ impl Engine {
                 self.runs.waiting.record_result(now, &service, obstacles);
                 true
             }
+            EngineEvent::StandbysCompared { unlike } => {
+                self.status.unlike_standbys = unlike;
+                true
+            }
             EngineEvent::Stalled { by } => {
                 self.tilt(now, by);
                 true
@@ -348,6 +352,12 @@ impl Engine {
     /// Returns the latest time at which [`EngineEvent::Tick`] is needed.
     pub fn next_wake(&self) -> Option<MonoTime> {
         self.wake
+    }
+
+    /// Returns what the last [`EngineEvent::StandbysCompared`] has said.
+    #[doc(hidden)]
+    pub fn unlike_standbys(&self) -> &std::collections::BTreeSet<crate::model::ScenarioName> {
+        &self.status.unlike_standbys
     }
 
     /// Returns the durable state.

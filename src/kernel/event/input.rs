@@ -91,6 +91,11 @@ pub enum EngineEvent {
         /// The steps at which the move would fail, each with its reason.
         obstacles: Vec<String>,
     },
+    /// Readiness has compared the standbys with their primaries. This replaces the last such event.
+    StandbysCompared {
+        /// The failovers after which clients would fail, because their target differs from the active region.
+        unlike: std::collections::BTreeSet<crate::model::ScenarioName>,
+    },
     /// The event loop stalled, or the wall clock jumped relative to the monotonic clock.
     Stalled {
         /// The length of the stall or jump.

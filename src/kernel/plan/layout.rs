@@ -53,11 +53,16 @@ impl Site {
     }
 }
 
-/// True if a failure domain is this region or zone, or a part of it: `us-east-1a`, `us-east-1.node-2`.
+/// True if a failure domain is this region or zone, or a part of it: `us-east-1a`, `us-east-1.node-2`. Capitals and
+/// underscores make no other place, since a daemon that is wrongly taken to be elsewhere would count as a survivor.
 #[doc(hidden)]
 pub fn is_in(domain: &FailureDomain, place: &str) -> bool {
-    let suffix = domain.as_str().strip_prefix(place).and_then(|rest| rest.split('.').next());
-    suffix.is_some_and(|suffix| suffix.len() < 2 && suffix.bytes().all(|byte| byte.is_ascii_lowercase()))
+    let fold = |byte: u8| if byte == b'_' { b'-' } else { byte.to_ascii_lowercase() };
+    let Some((start, rest)) = domain.as_str().split_at_checked(place.len()) else { return false };
+    let suffix = rest.split('.').next().unwrap_or_default();
+    start.bytes().map(fold).eq(place.bytes().map(fold))
+        && suffix.len() < 2
+        && suffix.bytes().all(|byte| byte.is_ascii_alphabetic())
 }
 
 /// What would be missing for a decision after the loss of a region.

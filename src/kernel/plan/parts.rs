@@ -104,6 +104,13 @@ impl Parts {
         probes.collect::<Option<_>>().unwrap_or_default()
     }
 
+    /// Returns the step that starts each process of a service, with the probe of that process in a region.
+    #[doc(hidden)]
+    pub fn processes_in(&self, service: &ServiceName, region: &RegionName) -> Vec<(&StepName, &ProbeName)> {
+        let processes = self.of(service).processes.iter();
+        processes.filter_map(|process| Some((&process.start_step, process.probes.get(region)?))).collect()
+    }
+
     /// Returns the probes of all processes, in no order. Only a daemon runs them, and nobody votes on them.
     pub fn process_probes(&self) -> impl Iterator<Item = &ProbeName> {
         self.0.values().flat_map(|parts| &parts.processes).flat_map(|process| process.probes.values())

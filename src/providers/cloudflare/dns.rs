@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::CloudflareDns;
-use super::settings::DEFAULT_API_URL;
+use super::settings::{DEFAULT_API_URL, MIN_ENTERPRISE_TTL, is_valid_ttl, ttl_problem};
 use crate::dns::{RouteRecordType, sentinel};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::reader::{Batching, CALL_TIMEOUT};
@@ -18,7 +18,7 @@ use crate::sdk::net::dns;
 use crate::sdk::net::http::{HttpResponse, send};
 use crate::sdk::probe::traffic::{ReadTraffic, Traffic, points_to};
 use crate::sdk::traits::{Action, ActionContext, ActionResult, ParameterError, ReadyContext, TryAction};
-use model::{Applied, Finding, Observed, Verified};
+use model::{Applied, Aspect, Finding, Observed, Verified};
 
 /// The default TTL of a new record, in seconds.
 const DEFAULT_TTL_SECS: u64 = 60;
@@ -349,6 +349,9 @@ impl ReadTraffic for SetRecord {
 impl TryAction for SetRecord {
     async fn try_ready(&self, ready: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let mut findings = vec![Finding::from_observed(&ready.subject, self.observe(&ready.context).await)];
+        if let Some(ttl) = self.ttl.filter(|ttl| !is_valid_ttl(*ttl, MIN_ENTERPRISE_TTL)) {
+            findings.push(Finding::not_ready(format!("TTL of {}", self.name), Aspect::Matches, ttl_problem(ttl)));
+        }
         if let Some(other) = self.params.record.other_version()
             && let Ok(records) = self.list_records(call_deadline(&ready.context, READ_TIMEOUT)).await
             && records.iter().any(|record| record.record_type.as_deref() == Some(other.as_str()))

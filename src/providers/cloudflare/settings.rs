@@ -91,6 +91,9 @@ impl Parameters for CloudflareDns {
         validate_record_values(report, &at.key("content"), self.record, std::slice::from_ref(&self.content));
         validate_nonzero(report, &at.key("ttl"), self.ttl);
         warn_long_ttl(report, &at.key("ttl"), self.ttl);
+        if let Some(ttl) = self.ttl.map(|ttl| ttl.get().as_secs()).filter(|ttl| !is_valid_ttl(*ttl, MIN_TTL)) {
+            report.warn("bad_ttl", &at.key("ttl"), ttl_problem(ttl), "write `60s`, or leave `ttl` out");
+        }
         if self.ttl.is_some() && self.proxied == Some(true) {
             let message = "the time to live of a proxied record is Cloudflare's";
             report.error("bad_record", &at.key("ttl"), message, "leave `ttl` out");
@@ -111,4 +114,18 @@ fn check_base_url(report: &mut Report<'_>, at: &Path, text: &str) {
     if is_cleartext {
         report.error("not_encrypted", at, "the token would be sent unencrypted", "write `https://…`");
     }
+}
+
+/// The shortest TTL in seconds, and that of an Enterprise zone.
+/// <https://developers.cloudflare.com/dns/manage-dns-records/reference/ttl/>
+const MIN_TTL: u64 = 60;
+pub(super) const MIN_ENTERPRISE_TTL: u64 = 30;
+
+/// A TTL of 1 means "automatic".
+pub(super) fn is_valid_ttl(seconds: u64, shortest: u64) -> bool {
+    seconds == 1 || (shortest..=86_400).contains(&seconds)
+}
+
+pub(super) fn ttl_problem(seconds: u64) -> String {
+    format!("Cloudflare refuses a `ttl` of {seconds} s: it takes 60 s to one day, and from 30 s in an Enterprise zone")
 }

@@ -235,10 +235,16 @@ impl Update {
     }
 
     /// Builds an update that adds the records that exist, which changes nothing (RFC 2136, section 3.4.2.2).
+    ///
+    /// A move writes the sentinel too, and the key may lack the right to. Before the first move there is none to add, so
+    /// it is deleted, on the condition that it does not exist.
     fn build_rewrite(&self, state: &ZoneState) -> Result<Message, RecordError> {
         let mut message = self.begin_update(state)?;
         let route = state.route.as_ref().map(|route| self.to_records(route)).transpose()?.unwrap_or_default();
         message.add_updates(route.into_iter().chain(state.sentinel.iter().map(|(record, _)| record.clone())));
+        if let (Some(name), None) = (&self.sentinel, &state.sentinel) {
+            message.add_update(empty_record(name, RecordType::TXT, DNSClass::ANY));
+        }
         Ok(message)
     }
 
@@ -340,8 +346,9 @@ impl Update {
                 ))
             }
             (ResponseCode::Refused, _) => refused(format!(
-                "the key {key} may not update {} in {zone} (REFUSED), or the server is not its primary; see its update-policy",
-                self.params.name
+                "the key {key} may not update {}{} in {zone} (REFUSED), or the server is not its primary; see its update-policy",
+                self.params.name,
+                self.sentinel.as_ref().map(|name| format!(" or the TXT record {name}")).unwrap_or_default()
             )),
             (ResponseCode::NotAuth, _) => refused(format!("it is not authoritative for the zone {zone} (NOTAUTH)")),
             (ResponseCode::NotZone, _) => refused(format!("a name is not in the zone {zone} (NOTZONE)")),

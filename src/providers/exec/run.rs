@@ -16,6 +16,7 @@ use crate::sdk::host::process::{
     CapturedOutput, DEFAULT_PATH, ExecOutput, Program, Retain, TERMINATION_GRACE, Termination, execute,
     find_marked_processes, lookup_user, run,
 };
+use crate::sdk::readiness::{NOT_PROVED, PROVED_BY};
 use crate::sdk::sanitize::redact::redact;
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, ReadyContext, TryAction};
 use model::{Applied, Aspect, Finding, Observed, Verified};
@@ -36,6 +37,7 @@ pub(super) struct Run {
 struct Execution {
     ending: Termination,
     success: bool,
+    has_output: bool,
     summary: String,
 }
 
@@ -126,6 +128,10 @@ impl Run {
 
     /// Runs the `observe` program to check whether the change was made. Returns `None` if there is no such program.
     pub(super) async fn run_observer(&self, context: &ActionContext) -> Result<Option<(bool, String)>, Failure> {
+        Ok(self.execute_observer(context).await?.map(|(is_in_effect, execution)| (is_in_effect, execution.summary)))
+    }
+
+    async fn execute_observer(&self, context: &ActionContext) -> Result<Option<(bool, Execution)>, Failure> {
         let Some(observer) = self.params.observer() else { return Ok(None) };
         let execution = self.run_read_only(context, observer.argv, &[0], call_deadline(context, READ_TIMEOUT)).await?;
         let answer = match execution.ending {
@@ -133,8 +139,27 @@ impl Run {
             Termination::Signal(_) | Termination::Killed => None,
         };
         match answer {
-            Some(is_in_effect) => Ok(Some((is_in_effect, execution.summary))),
+            Some(is_in_effect) => Ok(Some((is_in_effect, execution))),
             None => Err(Failure::unknown(format!("observe: {}", execution.summary))),
+        }
+    }
+
+    /// Runs the status command of a process.
+    ///
+    /// Exit code 1 means "stopped" from `pgrep` or `test`, which then print nothing. A login without a shell and a `sudo`
+    /// that wants a password end with it too, and say why. So with any output, that code proves nothing.
+    async fn check_status(&self, context: &ActionContext) -> Finding {
+        let subject = "the status of the process";
+        match self.execute_observer(context).await {
+            Err(failure) => Finding::not_ready(subject, Aspect::Exists, failure.reason),
+            Ok(Some((_, Execution { ending: Termination::Code(0 | 3), .. } | Execution { has_output: false, .. }))) => {
+                Finding::ready(subject, Aspect::Exists).with_measurement(PROVED_BY, "its `status` command")
+            }
+            Ok(execution) => {
+                let summary = execution.map(|(_, own)| own.summary).unwrap_or_default();
+                let reason = format!("`status` may not have run: {summary}; have it end with 3 for a stopped process");
+                Finding::ready(subject, Aspect::Exists).with_measurement(NOT_PROVED, reason)
+            }
         }
     }
 
@@ -156,7 +181,7 @@ impl Run {
     }
 
     fn to_applied(&self, execution: Execution) -> Applied {
-        let Execution { ending, success: succeeded, summary: text } = execution;
+        let Execution { ending, success: succeeded, summary: text, .. } = execution;
         match ending {
             Termination::Code(_) if succeeded => Applied::Accepted { evidence: text },
             // The change may have been made despite the exit code, so observe first.
@@ -213,7 +238,7 @@ fn summarize(path: &str, process: &ExecOutput, success: &[u8], redactor: &Redact
     };
     let exit = describe_ending(process.ending);
     let text = if excerpt.is_empty() { format!("{path} {exit}") } else { format!("{path} {exit}: {excerpt}") };
-    Execution { ending: process.ending, success: succeeded, summary: text }
+    Execution { ending: process.ending, success: succeeded, has_output: !excerpt.is_empty(), summary: text }
 }
 
 pub(super) fn describe_ending(ending: Termination) -> String {
@@ -243,8 +268,7 @@ impl TryAction for Run {
             commands(&self.params).filter_map(<[String]>::first).map(|path| check_program(path)).collect();
         findings.dedup();
         if self.params.controls_process() {
-            let problem = self.run_observer(&ready.context).await.err().map(|failure| failure.reason);
-            findings.push(Finding::from_problem("the status of the process", Aspect::Exists, problem));
+            findings.push(self.check_status(&ready.context).await);
         }
         if let Some(user) = self.params.user.as_deref() {
             let problem = resolve_user(user).err().map(|failure| failure.reason);

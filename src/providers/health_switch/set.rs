@@ -11,8 +11,9 @@ use crate::health_switch::client::{DEFAULT_DIRECTORY, Setting, SwitchError, is_v
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, run_blocking};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::net::http::send;
-use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
-use model::{Applied, Observed, Verified};
+use crate::sdk::readiness::PROVED_BY;
+use crate::sdk::traits::{Action, ActionContext, ActionResult, ParameterError, ReadyContext, TryAction};
+use model::{Applied, Finding, Observed, Readiness, Verified};
 
 /// Sets a switch, unless a newer epoch has set it.
 pub(super) struct SetSwitch {
@@ -93,6 +94,14 @@ fn read_failure(error: SwitchError) -> Failure {
 }
 
 impl TryAction for SetSwitch {
+    async fn try_ready(&self, ready: &ReadyContext) -> Result<Vec<Finding>, Finding> {
+        let finding = Finding::from_observed(&ready.subject, Action::observe(self, &ready.context).await);
+        if finding.verdict != Readiness::Ready {
+            return Err(finding);
+        }
+        Ok(vec![finding.with_measurement(PROVED_BY, "a read of the switch, which failoverd itself holds")])
+    }
+
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let current = self.read_setting(context, call_deadline(context, READ_TIMEOUT)).await?;
         let on = current.as_ref().map(|setting| setting.on);

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use super::client::{Flavor, connect_by};
 use super::server::contents;
-use super::server::description::{describe, harm_of};
+use super::server::description::{describe, impact_of};
 use super::server::state::State;
 use crate::sdk::config::SecretText;
 use crate::sdk::failure::Failure;
@@ -42,5 +42,5 @@ pub(crate) async fn survey(url: &str, deadline: Instant) -> Result<Survey, Failu
 pub(crate) async fn compare(logins: &[SecretText; 2], deadline: Instant) -> Result<Vec<String>, Failure> {
     let (mut primary, mut standby) =
         tokio::try_join!(connect_by(deadline, &logins[0], None), connect_by(deadline, &logins[1], None))?;
-    Ok(harms(harm_of, tokio::join!(describe(&mut primary), describe(&mut standby))))
+    Ok(harms(impact_of, tokio::join!(describe(&mut primary), describe(&mut standby))))
 }

@@ -75,7 +75,7 @@ pub struct PatroniEtcd {
 
 impl PatroniCluster {
     /// Returns the URL that stands for the cluster in messages and touches.
-    fn first_api(&self) -> SecretText {
+    pub(super) fn first_api(&self) -> SecretText {
         self.api.first().cloned().unwrap_or(SecretText::Plain(String::new()))
     }
 

@@ -1,4 +1,4 @@
-//! Describes what a replica does not get from its master: its settings, users and modules.
+//! Describes what a replica does not get from its master: its settings and its modules.
 
 use std::collections::HashMap;
 use std::time::Instant;
@@ -7,17 +7,24 @@ use redis::aio::MultiplexedConnection;
 use redis::{Value, cmd};
 
 use super::client::{connect, query};
+use super::logins;
 use super::replication::{Role, fetch_role};
-use crate::sdk::clients::Failure;
+use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::config::SecretText;
-use crate::sdk::readiness::description::{Comparison, Description, Difference, Harm, Property, harms};
+use crate::sdk::readiness::description::{Comparison, Description, Difference, Harm, Impact, Property, harms};
+use crate::sdk::readiness::logins::remember;
 use model::{Aspect, Finding};
 
-/// How the names of the properties begin that are no settings.
-const USER: &str = "user ";
+/// How the name of a module begins among the settings.
 const MODULE: &str = "module ";
 /// Parts of the names of the settings that differ by nature: addresses, paths, the role, and those that we set.
-const BY_NATURE: [&str; 12] = [
+/// The password of the default user is compared with the other users.
+const BY_NATURE: [&str; 17] = [
+    "masterauth",
+    "masteruser",
+    "primaryauth",
+    "primaryuser",
+    "requirepass",
     "bind",
     "port",
     "announce",
@@ -31,12 +38,59 @@ const BY_NATURE: [&str; 12] = [
     "min-slaves",
     "sync-delay",
 ];
-/// The settings whose text is known to be no secret.
-const PLAIN: [&str; 4] = ["maxmemory-policy", "appendfsync", "save", "notify-keyspace-events"];
+/// The settings that cannot change an answer: sizes of memory, encodings, threads, logs, and how data is stored and
+/// replicated. Other checks ask whether the data fits, and whether it outlasts a restart.
+const HARMLESS: &[&str] = &[
+    "maxmemory",
+    "maxmemory-samples",
+    "maxmemory-eviction-tenacity",
+    "*-max-listpack-*",
+    "*-max-ziplist-*",
+    "*-max-intset-*",
+    "list-compress-depth",
+    "stream-node-*",
+    "hll-*",
+    "lazyfree-*",
+    "lfu-*",
+    "active*",
+    "jemalloc-*",
+    "io-threads*",
+    "*cpulist",
+    "*hz",
+    "tcp-*",
+    "oom-score-*",
+    "disable-thp",
+    "log*",
+    "syslog-*",
+    "crash-*",
+    "slowlog-*",
+    "commandlog-*",
+    "latency-*",
+    "hide-user-data-from-log",
+    "*proc-title*",
+    "always-show-logo",
+    "daemonize",
+    "supervised",
+    "save",
+    "append*",
+    "no-appendfsync-on-rewrite",
+    "*aof-*",
+    "rdb*",
+    "repl-*",
+    "replica-*",
+    "slave-*",
+    "dual-channel-*",
+    "tls-session-*",
+];
+/// Limits that clients meet. They may be higher on the standby.
+const LIMITS: [&str; 4] = ["maxclients", "databases", "proto-max-bulk-len", "client-query-buffer-limit"];
+/// Valkey lists its Lua engine as a module. Every server has one.
+const LUA: &str = "module lua";
 
 /// Compares a master with its replica. There are no findings while they have other roles, or one does not answer.
 pub(super) async fn compare(
     subject: &str,
+    clients: &Clients,
     master: &SecretText,
     replica: &SecretText,
     deadline: Instant,
@@ -46,16 +100,23 @@ pub(super) async fn compare(
     else {
         return Vec::new();
     };
+    let seen = remember(clients, master, logins::fetch_clients(&mut own, deadline).await, deadline).await;
+    let refusals = logins::objections(&mut own, &mut other, &seen, deadline).await;
     let (own, other) = tokio::join!(describe(&mut own, deadline), describe(&mut other, deadline));
     // Only findings about permissions count whatever the roles are.
-    Comparison { subject, aspect: Aspect::Permitted, harm_of }.findings(Ok(own), Ok(other))
+    let comparison = Comparison { subject, aspect: Aspect::Permitted, impact_of };
+    let mut findings = comparison.findings_of("the users, which take `+acl|list +client|list`,", refusals);
+    findings.extend(comparison.findings(Ok(own), Ok(other)));
+    findings
 }
 
 /// Returns the differences after which clients would fail on the second server, whatever its role is now.
 pub(crate) async fn lasting_harms(logins: &[SecretText; 2], deadline: Instant) -> Result<Vec<String>, Failure> {
     let (mut own, mut other) = tokio::try_join!(connect(&logins[0], deadline), connect(&logins[1], deadline))?;
+    let seen = logins::fetch_clients(&mut own, deadline).await;
+    let refusals = logins::objections(&mut own, &mut other, &seen, deadline).await.unwrap_or_default();
     let (own, other) = tokio::join!(describe(&mut own, deadline), describe(&mut other, deadline));
-    Ok(harms(harm_of, (Ok(own), Ok(other))))
+    Ok(refusals.iter().map(ToString::to_string).chain(harms(impact_of, (Ok(own), Ok(other)))).collect())
 }
 
 async fn open(url: &SecretText, deadline: Instant) -> Result<(MultiplexedConnection, Role), Failure> {
@@ -68,9 +129,6 @@ async fn describe(server: &mut MultiplexedConnection, deadline: Instant) -> Desc
     let mut description = Description::default();
     let settings = query::<HashMap<String, String>>(server, cmd("CONFIG").arg("GET").arg("*"), deadline).await;
     description.add("the settings", settings.map(|settings| settings.iter().filter_map(setting).collect()));
-    let users = query::<Vec<String>>(server, cmd("ACL").arg("USERS"), deadline).await;
-    let user = |name: &String| Property::present(format!("{USER}{name}"));
-    description.add("the users", users.map(|users| users.iter().map(user).collect()));
     let modules = query::<Vec<HashMap<String, Value>>>(server, cmd("MODULE").arg("LIST"), deadline).await;
     let module = |fields: &HashMap<String, Value>| match fields.get("name")? {
         Value::BulkString(name) => Some(Property::present(format!("{MODULE}{}", String::from_utf8_lossy(name)))),
@@ -84,15 +142,18 @@ fn setting((name, value): (&String, &String)) -> Option<Property> {
     if BY_NATURE.iter().any(|part| name.contains(part)) {
         return None;
     }
-    Some(if PLAIN.contains(&name.as_str()) { Property::new(name, value) } else { Property::setting(name, value) })
+    // A module's settings have a dot, and their names need not show a secret.
+    Some(if name.contains('.') { Property::setting(name, value) } else { Property::builtin(name, value) })
 }
 
-fn harm_of(difference: &Difference<'_>) -> Option<Harm> {
-    if difference.is_missing(USER) {
-        Some(Harm::LOGINS)
+fn impact_of(difference: &Difference<'_>) -> Impact {
+    if difference.name == LUA || difference.is_extra() || difference.is_any_of(HARMLESS) {
+        Impact::Harmless
     } else if difference.is_missing(MODULE) {
-        Some(Harm::EXTENSIONS)
+        Impact::Harm(Harm::EXTENSIONS)
+    } else if difference.is_any_of(&LIMITS) && difference.is_higher() {
+        Impact::Harmless
     } else {
-        None
+        Impact::Unknown
     }
 }

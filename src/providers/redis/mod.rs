@@ -6,6 +6,7 @@ pub(crate) mod command_settings;
 pub(crate) mod description;
 mod directives;
 mod epoch;
+mod logins;
 mod managed;
 mod part;
 mod permissions;

@@ -10,7 +10,7 @@ use crate::aws::ecs::EcsAction;
 use crate::kubernetes::KubernetesAction;
 use crate::kubernetes::gitops::deploys::{Side, check_last_deploy};
 use crate::sdk::clients::{Clients, Failure};
-use crate::sdk::readiness::description::{Comparison, Description, Harm};
+use crate::sdk::readiness::description::{Comparison, Description, Harm, Impact};
 use crate::sdk::readiness::workload::{Sides, WorkloadCheck, WorkloadRole};
 use model::{ActionSpec, Aspect, Finding, StepName};
 
@@ -27,7 +27,7 @@ pub async fn compare_workloads(
     else {
         return Vec::new();
     };
-    Comparison { subject, aspect: Aspect::Matches, harm_of: |_| Some(Harm::RELEASE) }.findings(own, other)
+    Comparison { subject, aspect: Aspect::Matches, impact_of: |_| Impact::Harm(Harm::RELEASE) }.findings(own, other)
 }
 
 /// Reports a workload whose size contradicts the role of its region. Each side is a step that grows it, with the region
@@ -45,7 +45,7 @@ pub async fn check_workload(
         (Ok(ActionConfig::Kubernetes(active)), Ok(ActionConfig::Kubernetes(standby))) => {
             let active = Side { region: active_region, action: &active };
             let standby = Side { region: standby_region, action: &standby };
-            check_last_deploy(Sides { active, standby }, role.is_active_only, &clients, deadline).await
+            check_last_deploy(Sides { active, standby }, role, &clients, deadline).await
         }
         #[cfg(feature = "ecs")]
         (

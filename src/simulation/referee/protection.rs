@@ -14,7 +14,7 @@ use crate::simulation::trace::Kind;
 use kernel::OperatorCommand;
 use kernel::journal::state::incident::Incident;
 use kernel::model::time_format::format_span;
-use kernel::model::{Hold, PolicyDecision, RegionName, Work};
+use kernel::model::{Hold, Mode, PolicyDecision, RegionName, Work};
 use kernel::report::view::StatusView;
 
 const STEP: Duration = Duration::from_secs(2);
@@ -76,8 +76,13 @@ fn lose(mut copy: Player<'_>, region: &RegionName, mut waiting: Vec<Scene<'_>>) 
 fn approvals(player: &Player<'_>) -> Vec<OperatorCommand> {
     let (ledger, mut commands) = (player.engine().ledger(), Vec::new());
     // The incident of an earlier outage may still be open, with a request that has expired.
-    let is_asked = |open: &&Incident| {
-        matches!(open.policy_decision, Some(PolicyDecision::AskApproval { .. } | PolicyDecision::Hold(Hold::NoAnswer)))
+    let is_asked = |open: &&Incident| match open.policy_decision {
+        Some(PolicyDecision::AskApproval { .. } | PolicyDecision::Hold(Hold::NoAnswer)) => true,
+        // These ask in every mode. Only a mode that asks anyway may have called the service protected.
+        Some(PolicyDecision::Hold(Hold::CoolDown { .. } | Hold::FailoverLimit { .. })) => {
+            player.status().scenario(&open.scenario).is_some_and(|view| view.mode == Mode::Approve)
+        }
+        _ => false,
     };
     for open in ledger.open_incidents().filter(is_asked) {
         commands.push(OperatorCommand::Approve {

@@ -61,8 +61,14 @@ async fn mysql_replica_is_compared_with_its_primary() -> Result<()> {
         primary.sql("SET GLOBAL time_zone = '+02:00', max_connections = 321").await?;
         let unlike = evaluate_readiness(&step, "", &clients).await?;
         check_finding(&unlike, Aspect::Matches, "(time_zone)", "not_ready", "the time zone is 14:00")?;
-        let summary = get_finding(&unlike, Aspect::Matches, "(differences)")?;
-        ensure!(summary.measured["on the primary"].contains("max_connections is 321"), "{summary:?}");
+        let limit = get_finding(&unlike, Aspect::Matches, "(max_connections)")?;
+        ensure!(limit.measured["not proved"].contains("max_connections is 321"), "{limit:?}");
+        ensure!(alike.findings().all(|(_, own)| own.measured.keys().all(|key| !key.starts_with("not "))), "{alike:?}");
+
+        primary.sql("SET sql_log_bin = 0; CREATE USER invoicer IDENTIFIED BY 'n0t-replicated'").await?;
+        let unlike = evaluate_readiness(&step, "", &clients).await?;
+        let login = get_finding(&unlike, Aspect::Matches, "(login invoicer)")?;
+        ensure!(login.measured["not proved"].contains("lacks the account invoicer@%"), "{login:?}");
     }
     Ok(())
 }

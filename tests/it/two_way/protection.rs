@@ -67,9 +67,14 @@ async fn expect_claim(testbed: &Testbed, expected: &str) -> Result<String> {
 async fn login_that_the_standby_lacks_breaks_a_claim_and_refuses_a_switchover() -> Result<()> {
     let mut testbed = start(Box::new(RedisPair::start_durable().await?)).await?;
     let [master, replica] = [0, 1].map(|region| testbed.regions.database.urls(region, Location::Inside).remove(0));
-    let add_user = ["ACL", "SETUSER", "invoicer", "on", "nopass"];
+    let add_user = ["ACL", "SETUSER", "invoicer", "on", "nopass", "+ping"];
     redis::call::<()>(&master, &add_user).await?;
+    expect_claim(&testbed, "The standby is like the primary: not proved").await?;
+    let address = url::Url::parse(&master)?.socket_addrs(|| None)?;
+    let mut session = tokio::net::TcpStream::connect(&address[..]).await?;
+    tokio::io::AsyncWriteExt::write_all(&mut session, b"AUTH invoicer any\r\nPING\r\n").await?;
     let claims = expect_claim(&testbed, "The standby is like the primary: broken").await?;
+    ensure!(claims.contains("(differs)") && claims.contains("[\"shop:login invoicer\"]"), "{claims}");
     ensure!(claims.contains("user invoicer is present, and missing there"), "{claims}");
     let file = testbed.regions.dir().join("new.toml");
     let init = fleet::process::Failoverd::new(BINARY).args(["init", "--database", &master, "--database", &replica]);
@@ -79,6 +84,7 @@ async fn login_that_the_standby_lacks_breaks_a_claim_and_refuses_a_switchover() 
     ensure!(!refused.status.success() && refused.stderr.contains("invoicer"), "{refused:?}");
 
     redis::call::<()>(&replica, &add_user).await?;
+    testbed.output(&["notify", "test", "--resolve-after", "0s"]).await?;
     expect_claim(&testbed, "The standby is like the primary: proved").await?;
     let claims = expect_claim(&testbed, "The data is there: proved").await?;
     for line in ["yes, not proved", "It would notice: proved", "hear: proved", "It could act: not proved: this daemon"]
@@ -86,6 +92,45 @@ async fn login_that_the_standby_lacks_breaks_a_claim_and_refuses_a_switchover() 
         ensure!(claims.contains(line), "{line}: {claims}");
     }
     testbed.switch_over().await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_kind_of_receiver_is_proved_while_it_takes_no_notice() -> Result<()> {
+    let testbed = start(Box::new(RedisPair::start_durable().await?)).await?;
+    let (port, working) = (fleet::port()?, testbed.regions.layout.chat.as_str());
+    let url = format!("http://127.0.0.1:{port}");
+    let secret = fleet::two_way::agent::secret_reference(&testbed.regions.dir().join("key"), "k3y-of-a-dead-pager")?;
+    let secret_url =
+        fleet::two_way::agent::secret_reference(&testbed.regions.dir().join("url"), &format!("{url}/h00k"))?;
+    for kind in providers::notify::KINDS {
+        let table = match *kind {
+            "webhook" | "alertmanager" | "teams" => format!("url = {secret_url}"),
+            "slack" => format!("webhook = {secret_url}"),
+            "pagerduty" => format!("routing_key = {secret}, url = '{url}'"),
+            "opsgenie" | "jsm" => format!("key = {secret}, url = '{url}'"),
+            "email" => format!("host = '127.0.0.1', port = {port}, from = 'a@shop.example', to = ['b@shop.example']"),
+            "sns" => "topic = 'arn:aws:sns:eu-west-1:123456789012:missing'".to_owned(),
+            "eventbridge" => "region = 'eu-west-1'".to_owned(),
+            // They are not for operators.
+            "statuspage" | "s3" => continue,
+            new => anyhow::bail!("say how {new} is broken"),
+        };
+        if *kind == "eventbridge" {
+            testbed.regions.moto.inject_fault(AwsFault::new(FaultKind::AccessDenied).action("PutEvents")).await?;
+        }
+        testbed.output(&["notify", "test", "--resolve-after", "0s"]).await?;
+        let claims = testbed.output(&["services", "shop"]).await?;
+        ensure!(claims.contains("hear: proved"), "{claims}");
+        let broken = format!("[notify.chat]\n{kind} = {{ {table} }}\n");
+        testbed.edit_config(working, &broken)?;
+        testbed.output(&["reload"]).await?;
+        let test = testbed.command(&["notify", "test", "--resolve-after", "0s"]).run(TIMEOUT).await?;
+        let claims = testbed.output(&["services", "shop"]).await?;
+        ensure!(!test.status.success() && claims.contains("chat has not accepted"), "{kind}: {test:?} {claims}");
+        testbed.edit_config(&broken, working)?;
+        testbed.output(&["reload"]).await?;
+    }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

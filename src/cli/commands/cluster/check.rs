@@ -11,10 +11,11 @@ use crate::cli::exit::{Exit, Failure, print, print_json};
 use crate::cli::options::Global;
 use crate::cli::render::style::{Style, Tone, sanitize};
 use crate::daemon::etcd_settings;
+use crate::readiness::{check_certificate_file, check_etcd_certificate, etcd_servers};
 use crate::store::etcd::{EndpointState, MemberReport, inspect};
 use crate::vantage::identity::Identity;
 use crate::vantage::{member, poll};
-use kernel::model::VantageId;
+use kernel::model::{Readiness, VantageId};
 
 /// etcd's default storage quota: <https://etcd.io/docs/v3.5/dev-guide/limit/>
 const DEFAULT_QUOTA: u64 = 2 << 30;
@@ -74,6 +75,18 @@ pub(super) async fn run(global: &Global) -> Result<(), Failure> {
                 }
             },
         );
+    }
+    if let Some(servers) = etcd_servers(&file) {
+        let (left, ca_file) = (Duration::from_hours(24 * RENEW_DAYS.unsigned_abs()), servers.ca_file.as_deref());
+        for address in &servers.endpoints {
+            let finding = check_etcd_certificate(address, &servers, left).await;
+            add(address, Vec::from_iter(finding.map(certificate_result)));
+        }
+        let own = file.etcd.as_ref().and_then(|etcd| etcd.tls.as_ref()?.certificate_file.as_deref());
+        for (setting, path) in [("etcd.tls.ca_file", ca_file), ("etcd.tls.certificate_file", own)] {
+            let finding = path.map(|path| check_certificate_file(&(setting, path.to_owned()), left));
+            add(setting, Vec::from_iter(finding.map(certificate_result)));
+        }
     }
     let mut reports = BTreeMap::new();
     for (name, table) in &file.members {
@@ -202,6 +215,13 @@ fn check_storage(state: &EndpointState) -> Finding {
     }
     let problem = if state.alarms.is_empty() { text } else { state.alarms.join(", ") };
     Failed(format!("{problem}: run `etcdctl compact`, `defrag` and `alarm disarm`, or raise `--quota-backend-bytes`"))
+}
+
+fn certificate_result(finding: kernel::model::Finding) -> CheckResult {
+    match finding.verdict {
+        Readiness::Ready => ("certificate", Passed(format!("valid for more than {RENEW_DAYS} days"))),
+        verdict => ("certificate", Failed(verdict.reason().to_owned())),
+    }
 }
 
 fn check_certificate(not_after: i64) -> Finding {

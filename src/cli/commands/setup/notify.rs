@@ -6,21 +6,24 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
-use crate::cli::context::{load_options, load_or_report, now};
+use crate::api::client::{Client, ClientError};
+use crate::cli::context::{Context, load_options, load_or_report, now};
 use crate::cli::exit::{Exit, Failure, not_found, print, print_json, print_stderr};
 use crate::cli::options::Global;
 use crate::cli::render::style::{Style, Tone, sanitize};
 use crate::config::raw::File;
-use crate::readiness::receivers::{check_receivers, reaches_operators};
-use kernel::model::{Alert, AlertCause, AlertKey, HumanDuration, Importance, Notice, NoticeKind, Readiness};
+use crate::readiness::receivers::{ReceiverTest, check_receivers, reaches_operators, written_digest};
+use kernel::model::{HumanDuration, Readiness};
 use providers::registry::Receiver;
 use providers::sdk::clients::Clients;
-use providers::sdk::traits::AnyNotifier;
 
 /// The subcommands of `notify`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum NotifyCommand {
-    /// Send a test page to the receivers, from this machine and with your own permissions, and resolve it again
+    /// Send a test page to the receivers, and resolve it again
+    ///
+    /// The running daemon sends it, and from then on counts the receiver as proved. Without a daemon, it is sent from
+    /// this machine and with your own permissions, which proves nothing to the daemon.
     ///
     /// A check without a message, which the daemon also makes at `readiness.every`, verifies the credentials of
     /// Alertmanager, Slack with a token, Statuspage, email, SNS, EventBridge and S3. For the other receivers it only
@@ -76,8 +79,14 @@ pub(crate) async fn notify(global: &Global, NotifyCommand::Test(args): &NotifyCo
         .into_iter()
         .map(|checked| TestResult { receiver: checked.receiver.to_string(), sent: false, verdict: checked.verdict })
         .collect();
-    let pages =
-        paged.iter().map(|(name, receiver)| send_test_page(&file, &clients, name, receiver, args.resolve_after));
+    let daemon = Context::new(global)?.client;
+    let pages = paged.iter().map(|(name, receiver)| {
+        send_test_page(
+            Sender { daemon: Some(&daemon), file: &file, clients: &clients, receiver },
+            name,
+            args.resolve_after,
+        )
+    });
     results.extend(futures::future::join_all(pages).await);
     results.sort_by(|first, second| first.receiver.cmp(&second.receiver));
     if global.json {
@@ -89,29 +98,47 @@ pub(crate) async fn notify(global: &Global, NotifyCommand::Test(args): &NotifyCo
     if has_failed { Err(Failure::silent(Exit::Failed)) } else { Ok(()) }
 }
 
-async fn send_test_page(
-    file: &File,
-    clients: &Arc<Clients>,
-    name: &str,
-    receiver: &Receiver,
-    resolve_after: HumanDuration,
-) -> TestResult {
+/// Sends the notices of one receiver's test.
+struct Sender<'a> {
+    /// `None` once the daemon has turned out not to take the test.
+    daemon: Option<&'a Client>,
+    file: &'a File,
+    clients: &'a Arc<Clients>,
+    receiver: &'a Receiver,
+}
+
+impl Sender<'_> {
+    async fn send(&mut self, test: &ReceiverTest) -> Result<(), String> {
+        if let Some(daemon) = self.daemon {
+            match daemon.test_receiver(test).await {
+                Ok(Readiness::Ready) => return Ok(()),
+                Ok(verdict) => return Err(verdict.reason().to_owned()),
+                Err(ClientError::NotRunning { .. }) => {}
+                // The daemon may have sent it, and nobody should be paged twice.
+                Err(error @ ClientError::Broken { .. }) if !test.resolves => return Err(error.to_string()),
+                Err(error) => print_stderr(&format!(
+                    "{}: sent from here, which proves nothing to the daemon: {}\n",
+                    test.receiver,
+                    sanitize(&error.to_string())
+                )),
+            }
+            self.daemon = None;
+        }
+        let notifier = self.receiver.build(&self.file.daemon.name, &self.file.templates, self.clients);
+        notifier.map_err(|error| error.to_string())?.deliver(&test.notice(now())).await
+    }
+}
+
+async fn send_test_page(mut sender: Sender<'_>, name: &str, resolve_after: HumanDuration) -> TestResult {
+    let Sender { receiver, clients, .. } = sender;
     let result = |sent, error: Option<String>| TestResult {
         receiver: name.to_owned(),
         sent,
         verdict: error.map_or(Readiness::Ready, |reason| Readiness::NotReady { reason }),
     };
-    let notifier: Box<dyn AnyNotifier> = match receiver.build(&file.daemon.name, &file.templates, clients) {
-        Ok(notifier) => notifier,
-        Err(error) => return result(false, Some(error.to_string())),
-    };
-    // A key of its own for each test, so that a pager does not take it for an update of the last one.
-    let key = AlertKey::new(AlertCause::Event, format!("test-{}", now().0));
-    let notice = |importance, text: &str| {
-        Notice::for_daemon(now(), NoticeKind::Daemon, importance, format!("TEST of the receiver {name}: {text}"))
-    };
-    let page = notice(Importance::Page, "no action is needed").with_alert(Alert::firing(key.clone()));
-    if let Err(error) = notifier.deliver(&page).await {
+    let settings = Some(written_digest(&receiver.route));
+    let page = ReceiverTest { receiver: name.to_owned(), number: now().0, resolves: false, settings };
+    if let Err(error) = sender.send(&page).await {
         return result(false, Some(error));
     }
     if !receiver.pages() {
@@ -121,7 +148,7 @@ async fn send_test_page(
         print_stderr(&format!("{name}: the test page was sent; resolving it in {resolve_after}, or on Ctrl-C\n"));
         let _interrupted = tokio::time::timeout(resolve_after.get(), tokio::signal::ctrl_c()).await;
     }
-    let resolved = notifier.deliver(&notice(Importance::Info, "resolved").with_alert(Alert::resolved(key))).await;
+    let resolved = sender.send(&ReceiverTest { resolves: true, ..page }).await;
     result(true, resolved.err().map(|error| format!("the test alert is still open; resolve it by hand: {error}")))
 }
 

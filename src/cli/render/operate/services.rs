@@ -11,7 +11,7 @@ use kernel::model::response::saved_copy::SavedCopy;
 use kernel::model::time_format::{format_span, format_whole_seconds};
 use kernel::model::{HumanDuration, RegionName, ServiceName, WallTime};
 use kernel::report::protection::{Protection, Reason, Unprotected};
-use kernel::report::view::{ClaimState, ClaimView, ScenarioView, ServiceClaims, StandbyView, StatusView};
+use kernel::report::view::{ClaimState, ClaimView, ScenarioView, ServiceClaims, StandbyState, StandbyView, StatusView};
 
 /// On a terminal, more notes than this are summarized, so that the table stays on the screen.
 const MAX_NOTES: usize = 3;
@@ -34,6 +34,9 @@ pub(crate) struct ServiceSummary<'a> {
     /// The sentence for a service that is protected, with a claim that is not proved.
     #[serde(skip)]
     unproved: Option<String>,
+    /// The standbys in which clients would fail.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    unlike: &'a [RegionName],
     /// The region that a failover would choose now.
     target: Option<&'a RegionName>,
     standbys: &'a [StandbyView],
@@ -87,6 +90,7 @@ pub(crate) fn summarize_services<'a>(
         ServiceSummary {
             service,
             claims: claims.map_or(&[], |own| &own.claims),
+            unlike: claims.map_or(&[], |own| &own.unlike),
             unproved: claims.and_then(ServiceClaims::describe_unproved).filter(|_| unprotected.is_none()),
             region: if serving.contains_key(service) {
                 None
@@ -155,7 +159,10 @@ pub(crate) fn render_services(services: &[ServiceSummary<'_>], now: WallTime, st
         notes.extend(unproved.iter().filter_map(|summary| summary.unproved.clone()));
     }
     for summary in services {
-        let standbys = summary.standbys.iter().map(|standby| format!("{} ({})", standby.region, standby.state));
+        let standbys = summary.standbys.iter().map(|standby| match standby.state {
+            StandbyState::Ready if summary.unlike.contains(&standby.region) => format!("{} (differs)", standby.region),
+            state => format!("{} ({state})", standby.region),
+        });
         let standbys = Some(standbys.collect::<Vec<_>>().join(", ")).filter(|text| !text.is_empty());
         let regions: Vec<&str> = summary.region.iter().chain(&summary.regions).map(|region| region.as_str()).collect();
         let objective = |limit: Option<HumanDuration>| limit.map_or("-".to_owned(), |limit| format_span(limit.get()));
@@ -194,7 +201,7 @@ pub(crate) fn render_services(services: &[ServiceSummary<'_>], now: WallTime, st
 /// Renders the five claims of a service, each with its evidence and its age.
 pub(crate) fn render_claims(summary: &ServiceSummary<'_>, now: WallTime, style: &Style) -> String {
     let mut text = String::new();
-    for ClaimView { claim, state, evidence, at } in summary.claims {
+    for ClaimView { claim, state, evidence, at, details } in summary.claims {
         let tone = match state {
             ClaimState::Proved => Tone::Good,
             ClaimState::NotProved => Tone::Warn,
@@ -202,6 +209,9 @@ pub(crate) fn render_claims(summary: &ServiceSummary<'_>, now: WallTime, style: 
         };
         let (state, age) = (style.paint(tone, &state.to_string()), format_whole_seconds(now.since(*at)));
         text += &format!("{claim}: {state}: {} ({age} ago)\n", sanitize(evidence));
+        for detail in details {
+            text += &format!("  {}\n", sanitize(detail));
+        }
     }
     if text.is_empty() { text } else { style.wrap(&format!("\n{text}")) }
 }

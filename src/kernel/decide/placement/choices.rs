@@ -101,6 +101,8 @@ struct Order {
     left_down: usize,
     /// Beyond the RPO, the exact amount matters more than what follows.
     excess: (Writes, Option<usize>),
+    /// Within the RPO, a standby that refuses a client costs more than a few writes do. It is never an obstacle.
+    is_unlike: bool,
     loss: Writes,
     /// A failing health check is no obstacle if the loss of the primary may explain it. A region whose check passes is
     /// still the safer one.
@@ -189,6 +191,7 @@ fn candidate(situation: &Situation, working: &[bool], rank: usize) -> Option<Can
         exceeds_rpo: loss > Writes::WithinRpo,
         excess: (loss.max(Writes::WithinRpo), (loss == Writes::BeyondRpo).then_some(rank)),
         left_down: situation.ids().filter(|id| hindrance_of(*id) != Hindrance::None).count(),
+        is_unlike: regions().any(|region| region.is_unlike),
         loss,
         has_failing_check: regions().any(|region| region.application == Application::Down),
         succession: regions().map(|region| region.succession).max()?,

@@ -72,6 +72,8 @@ pub(crate) struct Region {
     /// True if a move there was given up during this outage. The same holds for an application that is not seen to
     /// work, if the last move left it.
     pub(crate) was_tried: bool,
+    /// True for a standby in which some clients would fail, if there is another one in which they would not.
+    pub(crate) is_unlike: bool,
     /// Its place when the regions are sorted by their exact loss, and then by the duration of their plans.
     pub(crate) rank: usize,
 }
@@ -385,6 +387,7 @@ impl Region {
             succession: Succession::Current,
             awaits_rejoin: false,
             was_tried: false,
+            is_unlike: false,
             rank: 0,
         }
     }

@@ -18,7 +18,8 @@ use crate::journal::state::ledger::IllegalRecord;
 use crate::journal::times::MonotonicTimes;
 use crate::model::response::order::Orders;
 use crate::model::{
-    IncidentId, JournalFormat, JournalRecord, Membership, MonoTime, Now, ProbeName, Settings, Truth, VantageId,
+    IncidentId, JournalFormat, JournalRecord, Membership, MonoTime, Now, ProbeName, ScenarioName, Settings, Truth,
+    VantageId,
 };
 use crate::notify::notifier::{HangingCommits, NotificationSchedule, ProbeDown, Reminders, ScenarioNotices};
 use crate::run::runs::RunsSnapshot;
@@ -54,6 +55,8 @@ pub struct Checkpoint {
     checks_moves: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_alert_only_flag: bool,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    unlike_standbys: BTreeSet<ScenarioName>,
     /// The in-memory state. `None` at process start.
     volatile: Option<VolatileState>,
 }
@@ -306,6 +309,7 @@ impl Engine {
             all_read_typed_records: self.status.readable_format() == JournalFormat::Typed,
             checks_moves: self.runs.checks_moves,
             has_alert_only_flag: self.status.has_alert_only_flag,
+            unlike_standbys: self.status.unlike_standbys.clone(),
             volatile: None,
         }
     }
@@ -323,6 +327,7 @@ impl Engine {
         engine.status.set_readable_format(newest_format);
         engine.runs.checks_moves = checkpoint.checks_moves;
         engine.status.has_alert_only_flag = checkpoint.has_alert_only_flag;
+        engine.status.unlike_standbys = checkpoint.unlike_standbys;
         let Some(saved) = checkpoint.volatile else { return Ok(engine) };
         let (states, notices) = saved.scenarios.into_iter().map(ScenarioSnapshot::into_parts).unzip();
         engine.journal.unrecorded_orders = saved.unrecorded_orders;

@@ -230,9 +230,12 @@ fn weaken(inputs: Inputs<'_>, now: Now, broken: &mut BrokenClaims, scenario: &Sc
     {
         broken.mark(Reason::Maintenance, || window.to_string());
     }
+    // An approval overrules the cool-down and the limit, and this mode asks for one in any case.
+    let always_asks = view.mode == Mode::Approve && !view.acts_unanswered;
     for guard in blocking {
         if let Some(hold) = &guard.hold_reason
             && let Some(reason) = meaning(guard.name, hold)
+            && !(always_asks && matches!(reason, Reason::CoolDown | Reason::LimitReached))
         {
             broken.mark(reason, || match hold {
                 Hold::StandbyUnhealthy { .. } if may_need_primary(inputs, now, scenario) => {

@@ -13,6 +13,8 @@ pub(crate) struct DaemonStatus {
     shutting_down: bool,
     /// True under `run --alert-only`, which no command can change.
     pub(crate) has_alert_only_flag: bool,
+    /// The failovers whose target differs from the active region, so that clients would fail there.
+    pub(crate) unlike_standbys: std::collections::BTreeSet<crate::model::ScenarioName>,
 }
 
 impl DaemonStatus {

@@ -109,7 +109,7 @@ crate::released_view! {
     }
     to_view {
         // A caller of the released types is never asked for a check.
-        EngineEvent::MoveChecked { .. } => Event::Tick,
+        EngineEvent::MoveChecked { .. } | EngineEvent::StandbysCompared { .. } => Event::Tick,
         EngineEvent::Observed { probe, started, observation } => Event::Observed { probe, started, observation },
         EngineEvent::Probed { probe, started, observation } => {
             Event::Observed { probe, started, observation: observation.into() }

@@ -5,7 +5,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::model::{ServiceName, WallTime};
+use crate::model::{RegionName, ServiceName, WallTime};
 
 /// A claim about the loss of a service's active region, with everything in it.
 #[doc(hidden)]
@@ -46,9 +46,9 @@ impl fmt::Display for Claim {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ClaimState {
-    /// There is evidence for it.
+    /// It was seen to work.
     Proved,
-    /// The daemon may not read what would prove it, or cannot judge that. The service is still protected.
+    /// There is no evidence either way. The service is still protected.
     NotProved,
     /// The failover would fail, or clients would fail after it. The service is unprotected.
     Broken,
@@ -74,6 +74,9 @@ pub struct ClaimView {
     pub evidence: String,
     /// The time at which the evidence was collected.
     pub at: WallTime,
+    /// What else the claim rests on, such as each difference between the sides.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub details: Vec<String>,
 }
 
 /// The claims of a service. One is broken exactly if the service is unprotected.
@@ -82,6 +85,9 @@ pub struct ClaimView {
 pub struct ServiceClaims {
     pub service: ServiceName,
     pub claims: Vec<ClaimView>,
+    /// The standbys in which clients would fail.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unlike: Vec<RegionName>,
 }
 
 #[doc(hidden)]

@@ -16,8 +16,9 @@ use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure, FailureKind, LimitedApi};
 use crate::sdk::failure::WriteFailure;
 use crate::sdk::probe::traffic::{ReadTraffic, Traffic};
-use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
-use model::{Applied, Observed, Verified};
+use crate::sdk::readiness::NOT_PROVED;
+use crate::sdk::traits::{Action, ActionContext, ActionResult, ParameterError, ReadyContext, TryAction};
+use model::{Applied, Finding, Observed, Verified};
 
 /// Timeout for one endpoint, so that an unreachable endpoint does not use up the time of the other four.
 const ENDPOINT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -170,6 +171,13 @@ impl ReadTraffic for SetRoutingControls {
 }
 
 impl TryAction for SetRoutingControls {
+    /// The cluster shows its safety rules only to an update, and an update has no condition: one that came late would
+    /// undo a move.
+    async fn try_ready(&self, ready: &ReadyContext) -> Result<Vec<Finding>, Finding> {
+        let finding = Finding::from_observed(&ready.subject, Action::observe(self, &ready.context).await);
+        Ok(vec![finding.with_measurement(NOT_PROVED, "only an update shows whether the safety rules allow it")])
+    }
+
     async fn warm(&self) {
         for endpoint in &self.params.endpoints {
             if let Ok(region) = self.clients.aws(&endpoint.region, Instant::now() + PHASE_TIMEOUT).await {

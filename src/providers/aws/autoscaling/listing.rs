@@ -18,7 +18,7 @@ const PAGE_SIZE: u8 = 100;
 const POLICIES_LISTED_FROM: usize = 8;
 
 /// Fetches a group, or returns `None` if it does not exist.
-pub(super) async fn find_group(
+pub(crate) async fn find_group(
     clients: &Clients,
     region: &str,
     name: &str,

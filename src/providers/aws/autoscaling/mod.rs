@@ -3,7 +3,7 @@
 #[cfg(feature = "autoscaling")]
 pub(crate) mod limits;
 #[cfg(feature = "autoscaling")]
-mod listing;
+pub(crate) mod listing;
 mod part;
 #[cfg(feature = "autoscaling")]
 mod set_desired;

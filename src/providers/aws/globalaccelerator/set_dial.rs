@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use aws_sdk_globalaccelerator::Client;
-use aws_sdk_globalaccelerator::types::AcceleratorStatus;
+use aws_sdk_globalaccelerator::types::{AcceleratorStatus, EndpointGroup};
 use serde_json::{Value, json};
 
 use super::GlobalacceleratorSetDial;
@@ -15,8 +15,8 @@ use crate::aws::consistency::STALE_READ;
 use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure, LimitedApi};
 use crate::sdk::probe::traffic::{ReadTraffic, Traffic};
-use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
-use model::{Applied, Observed, Verified};
+use crate::sdk::traits::{Action, ActionContext, ActionResult, ParameterError, ReadyContext, TryAction};
+use model::{Applied, Aspect, Finding, Observed, Verified};
 
 /// The dial of a group for which none was ever set.
 const DEFAULT_DIAL: f32 = 100.0;
@@ -46,13 +46,16 @@ impl SetDial {
     }
 
     async fn fetch_dial(&self, deadline: Instant) -> Result<f32, Failure> {
+        Ok(self.fetch_group(deadline).await?.traffic_dial_percentage().unwrap_or(DEFAULT_DIAL))
+    }
+
+    async fn fetch_group(&self, deadline: Instant) -> Result<EndpointGroup, Failure> {
         let (client, arn) =
             (self.clients.aws(API_REGION, deadline).await?.api(Client::new), &self.params.endpoint_group);
         let request = client.describe_endpoint_group().endpoint_group_arn(arn);
         let operation = "globalaccelerator DescribeEndpointGroup";
         let response = aws::read_shared(&self.clients, api(), operation, arn, deadline, || request.send()).await?;
-        let group = response.endpoint_group().ok_or_else(|| Failure::unknown("the answer names no endpoint group"))?;
-        Ok(group.traffic_dial_percentage().unwrap_or(DEFAULT_DIAL))
+        response.endpoint_group().cloned().ok_or_else(|| Failure::unknown("the answer names no endpoint group"))
     }
 
     /// True if the accelerator has deployed the last change to all of its locations.
@@ -97,6 +100,20 @@ impl ReadTraffic for SetDial {
 }
 
 impl TryAction for SetDial {
+    /// A group without an endpoint of some weight takes no traffic, whatever its dial says: AWS passes it to another one.
+    /// <https://docs.aws.amazon.com/global-accelerator/latest/dg/about-endpoints-endpoint-weights.unhealthy-endpoints.html>
+    async fn try_ready(&self, ready: &ReadyContext) -> Result<Vec<Finding>, Finding> {
+        let mut findings = vec![Finding::from_observed(&ready.subject, Action::observe(self, &ready.context).await)];
+        if self.params.percent > 0
+            && let Ok(group) = self.fetch_group(call_deadline(&ready.context, PHASE_TIMEOUT)).await
+            && group.endpoint_descriptions().iter().all(|endpoint| endpoint.weight() == Some(0))
+        {
+            let problem = "the endpoint group has no endpoint with a weight, so its clients would go to another region";
+            findings.push(Finding::not_ready(&ready.subject, Aspect::Matches, problem));
+        }
+        Ok(findings)
+    }
+
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let deadline = call_deadline(context, PHASE_TIMEOUT);
         let dial = self.fetch_dial(deadline).await?;

@@ -71,7 +71,7 @@ pub(super) async fn simulate(
         });
         let wildcard = need.on.is_none().then(|| Resource { name: "*".to_owned(), is_exact: true, region });
         for resource in scoped.chain(wildcard) {
-            simulations.push(simulate_one(clients, client, principal, need, resource, deadline));
+            simulations.push(simulate_exactly(clients, client, principal, need, resource, deadline));
         }
     }
     // Report one finding per action: the worst across its resources.
@@ -84,8 +84,9 @@ pub(super) async fn simulate(
     Ok(findings.into_values().collect())
 }
 
-/// Simulates one action on one resource. Resources with the same action and context share a call.
-async fn simulate_one(
+/// Only AWS knows the ID in the ARN of an Auto Scaling group, so a denial of its pattern says nothing. The group is read
+/// then, and its real ARN is simulated.
+async fn simulate_exactly(
     clients: &Clients,
     client: &aws_sdk_iam::Client,
     principal: &Principal,
@@ -93,7 +94,30 @@ async fn simulate_one(
     resource: Resource<'_>,
     deadline: Instant,
 ) -> Result<Finding, Failure> {
-    let context = request_context(need, &resource, principal);
+    let finding = simulate_one(clients, client, principal, need, &resource, deadline).await?;
+    #[cfg(feature = "autoscaling")]
+    if !resource.is_exact
+        && finding.is_unchecked()
+        && let Some((_, name)) = resource.name.split_once(":autoScalingGroupName/")
+        && let Ok(Some(group)) = aws::autoscaling::listing::find_group(clients, resource.region, name, deadline).await
+        && let Some(name) = group.auto_scaling_group_arn
+    {
+        let exact = Resource { name, is_exact: true, region: resource.region };
+        return simulate_one(clients, client, principal, need, &exact, deadline).await;
+    }
+    Ok(finding)
+}
+
+/// Simulates one action on one resource. Resources with the same action and context share a call.
+async fn simulate_one(
+    clients: &Clients,
+    client: &aws_sdk_iam::Client,
+    principal: &Principal,
+    need: &AwsPermission,
+    resource: &Resource<'_>,
+    deadline: Instant,
+) -> Result<Finding, Failure> {
+    let context = request_context(need, resource, principal);
     let values: Vec<_> = context.iter().map(ContextEntry::context_key_values).collect();
     let scope = format!("{} {values:?} {}", need.action, need.on.is_some());
     let request = client.simulate_principal_policy().policy_source_arn(&principal.arn).action_names(&need.action);
@@ -101,7 +125,7 @@ async fn simulate_one(
     let reader = clients.reader(LimitedApi::global("iam"), OPERATION, &scope, Batching::IfAllowed { from: 2 });
     let evaluation = reader.get(&resource.name, deadline, request, simulate_batch).await?;
     let evaluation = evaluation.map(|evaluation| evaluation.for_need(need));
-    Ok(to_finding(&need.action, &resource, evaluation.as_ref(), &principal.arn))
+    Ok(to_finding(&need.action, resource, evaluation.as_ref(), &principal.arn))
 }
 
 async fn simulate_batch(

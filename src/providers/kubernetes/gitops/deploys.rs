@@ -14,7 +14,7 @@ use crate::kubernetes::api::markers::{SIZE, annotation};
 use crate::kubernetes::api::object::{ObjectRef, value_at};
 use crate::sdk::clients::Clients;
 use crate::sdk::config::KubernetesCluster;
-use crate::sdk::readiness::workload::{Activity, Sides, WorkloadCheck};
+use crate::sdk::readiness::workload::{Activity, Sides, WorkloadCheck, WorkloadRole};
 use crate::sdk::readiness::{COMPARED, acceptable_finding};
 use model::{Aspect, Finding};
 
@@ -75,20 +75,27 @@ impl Workload {
         }
     }
 
-    fn finding(&self, region: &str, problem: &str, Overwritten { size, by }: &Overwritten) -> Finding {
+    /// Returns the command that gives it this size.
+    fn command(&self, size: i64) -> String {
         let Self { kind, object, .. } = self;
-        let (object_ref, field) = (ObjectRef::from_object(object), self.field());
         let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
         let context = self.cluster.context.as_ref().map(|name| format!(" --context {name}")).unwrap_or_default();
-        let change = match field {
+        let change = match self.field() {
             "replicas" => format!("scale {kind}/{name} --replicas={size}"),
-            _ => format!("patch {kind}/{name} -p '{{\"spec\":{{\"suspend\":{}}}}}'", *size == 0),
+            _ => format!("patch {kind}/{name} -p '{{\"spec\":{{\"suspend\":{}}}}}'", size == 0),
         };
-        let reason = format!(
-            "{} has {problem}: `kubectl{context} -n {namespace} {change}`, and take `spec.{field}` out of Git",
-            by.name()
-        );
-        let (subject, accept_as) = (format!("{kind} {object_ref} in {region}"), format!("{object_ref}:deployed"));
+        format!("`kubectl{context} -n {namespace} {change}`")
+    }
+
+    fn finding(&self, region: &str, problem: &str, Overwritten { size, by }: &Overwritten) -> Finding {
+        let (command, field) = (self.command(*size), self.field());
+        self.objection(region, format!("{} has {problem}: {command}, and take `spec.{field}` out of Git", by.name()))
+    }
+
+    fn objection(&self, region: &str, reason: String) -> Finding {
+        let object_ref = ObjectRef::from_object(&self.object);
+        let (subject, accept_as) =
+            (format!("{} {object_ref} in {region}", self.kind), format!("{object_ref}:deployed"));
         acceptable_finding(subject, Aspect::Matches, &accept_as, reason).with_measurement(COMPARED, "its size")
     }
 }
@@ -102,7 +109,7 @@ pub(crate) struct Side<'a> {
 /// Reports a workload to which a deploy has given the size of the other role. It is not set right: the tool owns it.
 pub(crate) async fn check_last_deploy(
     Sides { active, standby }: Sides<Side<'_>>,
-    is_active_only: bool,
+    WorkloadRole { is_active_only, is_at_rest, .. }: WorkloadRole,
     clients: &Arc<Clients>,
     deadline: Instant,
 ) -> WorkloadCheck {
@@ -124,10 +131,15 @@ pub(crate) async fn check_last_deploy(
         }
         _ => {}
     }
-    if let Some(other) = other.filter(|_| is_active_only)
-        && let Some(before) = other.overwritten().filter(|before| before.size == 0)
-    {
-        findings.push(other.finding(standby.region, "started it in a standby", &before));
+    if let Some(other) = other.filter(|_| is_active_only) {
+        if let Some(before) = other.overwritten().filter(|before| before.size == 0) {
+            findings.push(other.finding(standby.region, "started it in a standby", &before));
+        } else if is_at_rest && other.size > 0 && activity == Some(Activity::Running) {
+            // No move has marked it yet.
+            let reason =
+                format!("it runs in {} too, and may run in one region only: {}", active.region, other.command(0));
+            findings.push(other.objection(standby.region, reason));
+        }
     }
     WorkloadCheck { findings, activity }
 }

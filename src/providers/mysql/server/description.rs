@@ -2,14 +2,75 @@
 
 use crate::mysql::client::Session;
 use crate::sdk::failure::Failure;
-use crate::sdk::readiness::description::{Description, Difference, Harm, Property};
+use crate::sdk::readiness::description::{Description, Difference, Harm, Impact, Property};
 
 const TIME_ZONE: &str = "the time zone";
 /// How the name of a plugin begins that tables or logins depend on.
 const PLUGIN: &str = "plugin ";
-/// The settings whose text is known to be no secret.
-const PLAIN: [&str; 6] =
-    ["version", "sql_mode", "collation_server", "character_set_server", "time_zone", "binlog_format"];
+/// The settings that cannot change an answer: sizes of memory, the optimizer, logs, replication, and how the server was
+/// built. The offsets of the time zone are compared in place of its name.
+const HARMLESS: &[&str] = &[
+    "innodb_*",
+    "aria_*",
+    "myisam_*",
+    "key_*",
+    "*buffer_size",
+    "*cache*",
+    "*_mem_size",
+    "*_alloc_block_size",
+    "*_prealloc_size",
+    "tmp_*",
+    "max_heap_table_size",
+    "temptable_*",
+    "table_*",
+    "thread_*",
+    "back_log",
+    "optimizer_*",
+    "performance_schema*",
+    "userstat",
+    "log_*",
+    "slow_*",
+    "general_log",
+    "long_query_time",
+    "min_examined_row_limit",
+    "binlog_*",
+    "max_binlog_*",
+    "expire_logs_days",
+    "*relay_log*",
+    "*slave*",
+    "*replica_*",
+    "*master_*",
+    "*source_*",
+    "sync_*",
+    "auto_increment_offset",
+    "version_*",
+    "have_*",
+    "build_id",
+    "*_library",
+    "*time_zone",
+    "large_page*",
+    "max_error_count",
+    "core_file",
+    "max_connect_errors",
+];
+/// The settings among those that can.
+const EXCEPTIONS: [&str; 13] = [
+    "innodb_strict_mode",
+    "innodb_lock_wait_timeout",
+    "innodb_rollback_on_timeout",
+    "innodb_snapshot_isolation",
+    "innodb_autoinc_lock_mode",
+    "innodb_default_row_format",
+    "innodb_page_size",
+    "innodb_flush_log_at_trx_commit",
+    "innodb_ft_*",
+    "log_bin*",
+    "binlog_format",
+    "binlog_row_*",
+    "sync_binlog",
+];
+/// Limits that clients meet. They may be higher on the standby.
+const LIMITS: [&str; 3] = ["max_connections", "max_allowed_packet", "max_prepared_stmt_count"];
 
 /// All settings but those that differ by nature: addresses, paths, positions, the role, and those that we set.
 const SETTINGS: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name NOT REGEXP \
@@ -27,10 +88,11 @@ pub(crate) async fn describe(session: &mut Session) -> Result<Description, Failu
     let mut properties = Vec::new();
     for row in session.query(SETTINGS).await? {
         let (name, value) = (row.first(), row.text("value"));
-        properties.push(if PLAIN.contains(&name) {
-            Property::new(name, value)
-        } else {
+        // A component's settings have a dot, and their names need not show a secret.
+        properties.push(if name.contains('.') {
             Property::setting(name, value)
+        } else {
+            Property::builtin(name, value)
         });
     }
     properties.extend(session.query(OFFSETS).await?.iter().map(|row| Property::new(TIME_ZONE, row.first())));
@@ -40,13 +102,18 @@ pub(crate) async fn describe(session: &mut Session) -> Result<Description, Failu
 }
 
 /// Returns what a difference would do to the clients.
-pub(crate) fn harm_of(difference: &Difference<'_>) -> Option<Harm> {
+pub(crate) fn impact_of(difference: &Difference<'_>) -> Impact {
+    let is_same_series = || difference.primary.split('.').take(2).eq(difference.standby.split('.').take(2));
     match difference.name {
-        TIME_ZONE => Some(Harm::TIME_ZONE),
+        TIME_ZONE => Impact::Harm(Harm::TIME_ZONE),
         "lower_case_table_names" => {
-            Some(Harm { name: "table_names", effect: "queries may not find their tables on the standby" })
+            Impact::Harm(Harm { name: "table_names", effect: "queries may not find their tables on the standby" })
         }
-        _ if difference.is_missing(PLUGIN) => Some(Harm::EXTENSIONS),
-        _ => None,
+        _ if difference.is_missing(PLUGIN) => Impact::Harm(Harm::EXTENSIONS),
+        "version" if is_same_series() => Impact::Harmless,
+        _ if difference.is_any_of(&EXCEPTIONS) => Impact::Unknown,
+        _ if difference.is_any_of(&LIMITS) && difference.is_higher() => Impact::Harmless,
+        _ if difference.is_extra() || difference.is_any_of(HARMLESS) => Impact::Harmless,
+        _ => Impact::Unknown,
     }
 }

@@ -8,6 +8,7 @@ pub(super) mod events;
 pub(super) mod gtid;
 pub(super) mod layout;
 pub(super) mod log_events;
+pub(super) mod logins;
 pub(super) mod privileges;
 pub(super) mod read_only;
 pub(super) mod relay_log;

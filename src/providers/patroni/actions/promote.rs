@@ -100,6 +100,7 @@ impl TryAction for Promote {
             checked.map_err(|failure| Question::Promotable.mark(finding_from_failure(&context.subject, failure)))?;
         // `synchronous_standby_names` is checked below, since Patroni may set it itself.
         let mut findings = check_readiness(&leader, None, Some(""), deadline).await;
+        findings.push(Question::Promotable.mark(Finding::ready("the API of Patroni", Aspect::Permitted)));
         let problem = (snapshot.config.is_paused() && !self.params.resume).then(|| PAUSED.to_owned());
         findings.push(Finding::from_problem(&context.subject, Aspect::Serves, problem));
         let questions =

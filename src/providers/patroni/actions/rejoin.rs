@@ -434,7 +434,8 @@ impl TryAction for Rejoin {
         // The other cluster has checks of its own for when it does not answer.
         let deadline = call_deadline(&context.context, READ_TIMEOUT);
         if let Ok((_, standby)) = check_access(&self.source, deadline).await {
-            let pair = ServerPair { primary: &leader, standby: &standby, followers: None, deadline };
+            let (url, clients) = (&self.own.cluster.first_api(), &*self.own.clients);
+            let pair = ServerPair { primary: &leader, standby: &standby, url, clients, followers: None, deadline };
             findings.extend(pair.findings(&context.subject).await.unwrap_or_default());
         }
         Ok(findings)

@@ -35,7 +35,7 @@ const WAKE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The client of one cluster.
 pub(crate) struct Client {
     pub(crate) cluster: PatroniCluster,
-    clients: Arc<Clients>,
+    pub(crate) clients: Arc<Clients>,
     access: Watched<Arc<Access>>,
 }
 

@@ -2,11 +2,14 @@
 
 use std::time::Instant;
 
-use super::description::{describe_pair, harm_of};
+use super::description::{describe_pair, impact_of};
+use super::{logins, surroundings};
 use crate::postgres::client::Session;
-use crate::sdk::clients::Failure;
+use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::config::SecretText;
 use crate::sdk::failure::one_line;
 use crate::sdk::readiness::description::Comparison;
+use crate::sdk::readiness::logins::remember;
 use crate::sdk::readiness::{ARCHIVING, OTHER_STANDBYS, acceptable_finding};
 use model::{Aspect, Finding};
 
@@ -23,6 +26,9 @@ const STANDBYS: &str = "SELECT application_name FROM pg_stat_replication WHERE r
 pub(crate) struct ServerPair<'a> {
     pub(crate) primary: &'a Session,
     pub(crate) standby: &'a Session,
+    /// The primary's URL, under which its clients are remembered.
+    pub(crate) url: &'a SecretText,
+    pub(crate) clients: &'a Clients,
     /// The names of the standbys that follow a move; `None` if that is not known, or if all do.
     pub(crate) followers: Option<Vec<String>>,
     pub(crate) deadline: Instant,
@@ -36,9 +42,23 @@ impl ServerPair<'_> {
         }
         let problems = [(ARCHIVING, self.archiving().await?), (OTHER_STANDBYS, self.other_standbys().await?)];
         let warnings = problems.into_iter().filter_map(|(name, problem)| Some(warning(subject, name, &problem?)));
-        let (own, other) = describe_pair(self.primary, self.standby, self.deadline).await;
+        let Self { primary, standby, deadline, .. } = *self;
+        let present = logins::fetch_clients(primary, standby, deadline).await?;
+        let seen = remember(self.clients, self.url, present, deadline).await;
+        let ((own, other), refusals, certificate, hosts) = tokio::join!(
+            describe_pair(primary, standby, deadline),
+            logins::objections(primary, standby, &seen, deadline),
+            surroundings::compare_certificates(primary, standby, deadline),
+            surroundings::named_hosts(subject, primary, &seen, deadline)
+        );
         // Only findings about permissions count whatever the roles are.
-        Ok(warnings.chain(Comparison { subject, aspect: Aspect::Permitted, harm_of }.findings(own, other)).collect())
+        let comparison = Comparison { subject, aspect: Aspect::Permitted, impact_of };
+        let mut findings: Vec<Finding> = warnings.collect();
+        findings.extend(comparison.findings_of("pg_hba.conf, which takes a superuser,", refusals));
+        findings.extend(comparison.findings_of("ssl_cert_file, which takes a superuser,", certificate));
+        findings.extend(comparison.findings(own, other));
+        findings.extend(hosts);
+        Ok(findings)
     }
 
     async fn archiving(&self) -> Result<Option<String>, Failure> {

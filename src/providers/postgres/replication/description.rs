@@ -1,40 +1,62 @@
-//! Describes what a server does not get from its primary's WAL: its settings, login rules and installation.
+//! Describes what a server does not get from its primary's WAL: its settings and its installation.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
 
+use super::logins;
 use crate::postgres::client::Session;
+use crate::postgres::configuration::recovery::LIMITS;
 use crate::sdk::clients::Failure;
-use crate::sdk::readiness::description::{Description, Difference, Harm, Property, harms};
+use crate::sdk::readiness::description::{Description, Difference, Harm, Impact, Property, harms};
 
 /// How the names of the properties begin that are no settings.
-const LOGIN: &str = "login ";
 const COLLATION: &str = "the version of collation ";
 const TIME_ZONE: &str = "the time zone";
 const EXTENSION: &str = "extension ";
-/// The value of a login that no rule admits.
-const REFUSED: &str = "refused";
 
-/// All settings but those that differ by nature: addresses, paths, the role, and those that we set. Any text that
-/// is not known to be harmless may hold a secret.
-const SETTINGS: &str = "SELECT name, current_setting(name) AS value, vartype = 'string' AND name !~ \
-    '^(server_version|shared_preload_libraries|search_path|DateStyle|TimeZone|lc_.*)$' AS is_secret FROM pg_settings \
-    WHERE source NOT IN ('client', 'session') AND (context <> 'internal' OR name = 'server_version') AND name !~ \
+/// The beginnings of the categories of `pg_settings` that cannot change an answer.
+/// <https://www.postgresql.org/docs/current/runtime-config.html>
+const HARMLESS_CATEGORIES: [&str; 9] = [
+    "Resource Usage",
+    "Query Tuning",
+    "Reporting and Logging",
+    "Statistics",
+    "Autovacuum",
+    "Vacuuming",
+    "Write-Ahead Log",
+    "Replication",
+    "Process Title",
+];
+/// The settings of those categories that can: they end a query, a change feed, or the promise of a commit.
+const EXCEPTIONS: [&str; 5] = ["temp_file_limit", "wal_level", "fsync", "full_page_writes", "synchronous_commit"];
+/// Further settings that cannot. A physical standby has its primary's major version, and the offsets of the time zone
+/// are compared in place of its name.
+const HARMLESS: [&str; 7] = [
+    "server_version",
+    "TimeZone",
+    "tcp_*",
+    "*reserved_connections",
+    "vacuum_*",
+    "deadlock_timeout",
+    "client_connection_check_interval",
+];
+/// Limits that clients meet, beside [`LIMITS`]. They may be higher on the standby.
+const CLIENT_LIMITS: [&str; 3] = ["max_replication_slots", "max_logical_replication_workers", "max_pred_locks_*"];
+
+/// Leaves out the settings that differ by nature: addresses, paths, the role, and those that we set.
+const IS_COMPARED: &str = "(context <> 'internal' OR name = 'server_version') AND name !~ \
     '^(failoverd[.]|primary_|recovery_|restore_|archive_|synchron.*standby|unix_socket_)|_(file|directory)$|read_only$' \
-    AND name NOT IN ('port', 'listen_addresses', 'cluster_name', 'wal_keep_size')";
+    AND name NOT IN ('port', 'listen_addresses', 'cluster_name', 'wal_keep_size', 'application_name', 'client_encoding')";
+/// The text of a command, or of an extension's setting, may hold a secret.
+const IS_SECRET: &str = "vartype = 'string' AND name ~ '[.]|command|conninfo|passphrase'";
+/// True if the daemon's own session, role or database hides what other clients get.
+const IS_MASKED: &str = "source IN ('client', 'session', 'user', 'database', 'database user')";
+/// What they get then.
+const FILE_VALUE: &str = "coalesce((SELECT own.setting FROM pg_file_settings AS own \
+    WHERE lower(own.name) = lower(pg_settings.name) ORDER BY seqno DESC LIMIT 1), boot_val, '')";
 /// The offsets in winter and in summer, because one zone has many names.
 const OFFSETS: &str = "SELECT 'the time zone' AS name, false AS is_secret, to_char(date_trunc('year', now()), '\"UTC\"OF') \
     || '/' || to_char(date_trunc('year', now()) + interval '6 months', 'OF') AS value";
-/// Whether a rule lets each role in from another machine. The addresses differ by nature.
-/// <https://www.postgresql.org/docs/current/auth-pg-hba-conf.html>
-const LOGINS: &str = "WITH admitted AS (SELECT DISTINCT unnest(user_name) AS who FROM pg_hba_file_rules \
-        WHERE type <> 'local' AND auth_method <> 'reject' AND database <> '{replication}' \
-        AND address !~ '^(127[.]|::1$|localhost$|samehost$)') \
-    SELECT 'login ' || rolname AS name, false AS is_secret, CASE WHEN EXISTS (SELECT FROM admitted WHERE CASE left(who, 1) \
-        WHEN '/' THEN login.rolname ~ substr(who, 2) \
-        WHEN '+' THEN pg_has_role(login.oid, to_regrole(quote_ident(substr(who, 2))), 'MEMBER') \
-        ELSE who IN ('all', login.rolname::text) END) THEN 'admitted' ELSE 'refused' END AS value \
-    FROM pg_roles AS login WHERE rolcanlogin";
 /// From PostgreSQL 15.
 const COLLATIONS: &str = "SELECT 'the version of collation ' || datcollate AS name, false AS is_secret, \
     concat(max(pg_database_collation_actual_version(oid))) AS value FROM pg_database GROUP BY datcollate";
@@ -59,26 +81,42 @@ pub(super) async fn describe_pair(
 }
 
 async fn describe(session: &Session, deadline: Instant) -> Result<Description, Failure> {
-    let mut description = Description::from(session.query_all_as_client::<Property>(SETTINGS, deadline).await?);
+    let settings = |value: &str, condition: &str| {
+        format!(
+            "SELECT name, {value} AS value, category, {IS_SECRET} AS is_secret FROM pg_settings \
+             WHERE {IS_COMPARED} AND {condition} {IS_MASKED}"
+        )
+    };
+    let (plain, masked) = (settings("current_setting(name)", "NOT"), settings(FILE_VALUE, ""));
+    let mut description = Description::from(session.query_all_as_client::<Property>(&plain, deadline).await?);
+    description.add("pg_file_settings, which takes a superuser,", session.query_all(&masked, deadline).await);
     description.add(TIME_ZONE, session.query_all(OFFSETS, deadline).await);
-    description.add("pg_hba.conf, which takes a superuser,", session.query_all(LOGINS, deadline).await);
     let collations = session.query_all(COLLATIONS, deadline).await;
     description.add("the versions of the collations, which PostgreSQL has from version 15,", collations);
     Ok(description)
 }
 
 /// Returns what a difference would do to the clients.
-pub(super) fn harm_of(difference: &Difference<'_>) -> Option<Harm> {
+pub(super) fn impact_of(difference: &Difference<'_>) -> Impact {
     match difference.name {
-        name if name.starts_with(LOGIN) && difference.standby == REFUSED => {
-            Some(Harm { effect: "the pg_hba.conf of the standby lacks a rule", ..Harm::LOGINS })
-        }
-        name if name.starts_with(COLLATION) => Some(Harm::COLLATION),
-        TIME_ZONE => Some(Harm::TIME_ZONE),
+        name if name.starts_with(COLLATION) => Impact::Harm(Harm::COLLATION),
+        TIME_ZONE => Impact::Harm(Harm::TIME_ZONE),
         name if name.starts_with(EXTENSION) => {
-            Some(Harm { effect: "install an extension on the standby's machine", ..Harm::EXTENSIONS })
+            Impact::Harm(Harm { effect: "install an extension on the standby's machine", ..Harm::EXTENSIONS })
         }
-        _ => None,
+        "wal_level" if difference.standby == "logical" => Impact::Harmless,
+        "ssl" if difference.standby == "on" => Impact::Harmless,
+        _ if difference.is_any_of(&LIMITS.map(|(line, _)| line.name())) || difference.is_any_of(&CLIENT_LIMITS) => {
+            if difference.is_higher() {
+                Impact::Harmless
+            } else {
+                Impact::Unknown
+            }
+        }
+        _ if difference.is_any_of(&EXCEPTIONS) => Impact::Unknown,
+        _ if difference.is_any_of(&HARMLESS) => Impact::Harmless,
+        _ if HARMLESS_CATEGORIES.iter().any(|start| difference.category.starts_with(start)) => Impact::Harmless,
+        _ => Impact::Unknown,
     }
 }
 
@@ -90,10 +128,17 @@ pub(crate) async fn lasting_harms(
     is_empty: bool,
     deadline: Instant,
 ) -> Vec<String> {
-    let of_installation = |difference: &Difference<'_>| {
-        harm_of(difference).filter(|harm| [Harm::COLLATION.name, Harm::EXTENSIONS.name].contains(&harm.name))
+    let of_installation = |difference: &Difference<'_>| match impact_of(difference) {
+        Impact::Harm(Harm::TIME_ZONE) => Impact::Harmless,
+        impact => impact,
     };
-    harms(if is_empty { of_installation } else { harm_of }, describe_pair(primary, other, deadline).await)
+    let sides = describe_pair(primary, other, deadline).await;
+    if is_empty {
+        return harms(of_installation, sides);
+    }
+    let seen = logins::fetch_clients(primary, other, deadline).await.unwrap_or_default();
+    let refusals = logins::objections(primary, other, &seen, deadline).await.unwrap_or_default();
+    refusals.iter().map(ToString::to_string).chain(harms(impact_of, sides)).collect()
 }
 
 /// Returns the extensions that a database uses, and that are not installed on the standby's machine.

@@ -95,8 +95,9 @@ impl Rejoin {
         if self.params.agent.is_none() {
             followers = standby.query_value(NAME_QUERY, deadline).await.ok().map(|name| vec![name]);
         }
-        let mut findings =
-            ServerPair { primary: &primary, standby: &standby, followers, deadline }.findings(&context.subject).await?;
+        let (url, clients) = (&self.params.url, &*self.clients);
+        let pair = ServerPair { primary: &primary, standby: &standby, url, clients, followers, deadline };
+        let mut findings = pair.findings(&context.subject).await?;
         findings.extend(check_own_lines(&context.subject, &primary, &standby, deadline).await);
         Ok(findings)
     }

@@ -392,7 +392,10 @@ impl TryAction for Rejoin {
         check.successor = Some(&self.params.master);
         findings.extend(ask(&mut check, &context.subject, &[Question::ServesOldPrimary]).await);
         findings.extend(self.check_room(&context.subject, deadline).await);
-        findings.extend(description::compare(&context.subject, &self.params.url, &self.params.master, deadline).await);
+        findings.extend(
+            description::compare(&context.subject, &self.clients, &self.params.url, &self.params.master, deadline)
+                .await,
+        );
         Ok(findings)
     }
 

@@ -2,8 +2,8 @@
 //! same ones, in the readiness checks of its steps.
 
 use crate::sdk::failure::Failure;
-use crate::sdk::readiness::acceptable_finding;
-use model::{Aspect, Finding};
+use crate::sdk::readiness::{PROVED_BY, acceptable_finding};
+use model::{Aspect, Finding, Readiness};
 
 /// The fact of a finding that names the question which it answers.
 const QUESTION: &str = "question";
@@ -54,8 +54,12 @@ impl Question {
         Self::ALL.into_iter().find(|question| question.name() == name)
     }
 
-    /// Marks a finding as an answer to this question.
-    pub fn mark(self, finding: Finding) -> Finding {
+    /// Marks a finding as an answer to this question. A promotion or a fence cannot be tried, so a yes to its question
+    /// proves it.
+    pub fn mark(self, mut finding: Finding) -> Finding {
+        if matches!(self, Self::Promotable | Self::FenceHolds) && finding.verdict == Readiness::Ready {
+            finding = finding.with_measurement(PROVED_BY, "the server's settings and the daemon's privileges");
+        }
         finding.with(QUESTION, self.name())
     }
 

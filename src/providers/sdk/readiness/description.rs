@@ -1,19 +1,22 @@
 //! Describes one side of a part as named values, and compares it with the other side.
 //!
 //! A list of what to check is never complete. So a description has everything but what differs by nature, such as
-//! addresses and paths. Each kind of part names the few differences that do [`Harm`], and all others are only shown.
+//! addresses and paths. Each kind of part lists the differences that are harmless, and those that do [`Harm`]. Any
+//! other one leaves the likeness of the sides not proved.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::Deserialize;
 
-use super::{AFFECTS, COMPARED, IN_ROLLOUT, NOT_COMPARED, acceptable_finding};
+use super::{AFFECTS, COMPARED, DIFFERENCE, HARMLESS, IN_ROLLOUT, NOT_COMPARED, NOT_PROVED, acceptable_finding};
 use crate::sdk::failure::{Failure, one_line};
 use model::{Aspect, Finding};
 
-/// The differences that one sentence lists.
-const MAX_LISTED: usize = 10;
+/// The differences of one pair that get a finding each. The others share one.
+const MAX_FINDINGS: usize = 100;
+/// A setting whose name has one of these may hold a secret.
+const SECRET_WORDS: [&str; 9] = ["pass", "auth", "secret", "token", "_key", "-key", "cred", "command", "init_"];
 /// The values of a thing that a side has or lacks.
 const PRESENT: &str = "present";
 const MISSING: &str = "missing";
@@ -25,6 +28,8 @@ pub(crate) struct Property {
     pub(crate) value: String,
     /// True if the value may hold a secret. It is compared, and never shown.
     pub(crate) is_secret: bool,
+    #[serde(default)]
+    category: String,
     /// The value on a side that does not list the property. Without one, it cannot be judged there.
     #[serde(skip)]
     if_unlisted: Option<&'static str>,
@@ -32,15 +37,19 @@ pub(crate) struct Property {
 
 impl Property {
     pub(crate) fn new(name: impl Into<String>, value: impl Into<String>) -> Self {
-        Self { name: name.into(), value: value.into(), is_secret: false, if_unlisted: None }
+        Self { name: name.into(), value: value.into(), is_secret: false, category: String::new(), if_unlisted: None }
     }
 
     /// Creates a setting of unknown meaning. Only a number or a switch is known to be no secret, unless its name says so.
     pub(crate) fn setting(name: &str, value: &str) -> Self {
-        let is_switch = ["on", "off", "yes", "no", ""].iter().any(|word| value.eq_ignore_ascii_case(word));
-        let is_plain = is_switch || value.parse::<f64>().is_ok();
-        let names_secret = ["pass", "auth", "secret", "token", "_key"].iter().any(|word| name.contains(word));
-        Self { is_secret: !is_plain || (names_secret && !is_switch), ..Self::new(name, value) }
+        let own = Self::builtin(name, value);
+        Self { is_secret: own.is_secret || !(is_switch(value) || value.parse::<f64>().is_ok()), ..own }
+    }
+
+    /// Creates a setting that the server's maker has named, so that its name shows whether it is a secret.
+    pub(crate) fn builtin(name: &str, value: &str) -> Self {
+        let names_secret = SECRET_WORDS.iter().any(|word| name.contains(word));
+        Self { is_secret: names_secret && !is_switch(value), ..Self::new(name, value) }
     }
 
     /// Creates the property that a side has a thing, such as a module or a login.
@@ -51,6 +60,10 @@ impl Property {
     pub(crate) fn if_unlisted(self, value: &'static str) -> Self {
         Self { if_unlisted: Some(value), ..self }
     }
+}
+
+fn is_switch(value: &str) -> bool {
+    ["on", "off", "yes", "no", ""].iter().any(|word| value.eq_ignore_ascii_case(word))
 }
 
 /// What one side of a part is like.
@@ -88,6 +101,8 @@ pub(crate) struct Difference<'a> {
     pub(crate) name: &'a str,
     pub(crate) primary: &'a str,
     pub(crate) standby: &'a str,
+    /// The server's own category of a setting, if it has such a thing.
+    pub(crate) category: &'a str,
     is_secret: bool,
 }
 
@@ -96,11 +111,31 @@ impl Difference<'_> {
     pub(crate) fn is_missing(&self, kind: &str) -> bool {
         self.name.starts_with(kind) && self.standby == MISSING
     }
+
+    /// True if the standby has a thing that the primary lacks.
+    pub(crate) fn is_extra(&self) -> bool {
+        self.primary == MISSING
+    }
+
+    /// True for a limit that is higher on the standby.
+    pub(crate) fn is_higher(&self) -> bool {
+        matches!((self.primary.parse::<f64>(), self.standby.parse::<f64>()), (Ok(own), Ok(other)) if own <= other)
+    }
+
+    /// True if the name matches one of the `patterns`, which may begin or end with `*`.
+    pub(crate) fn is_any_of(&self, patterns: &[&str]) -> bool {
+        patterns.iter().any(|pattern| match (pattern.strip_prefix('*'), pattern.strip_suffix('*')) {
+            (Some(_), Some(_)) => self.name.contains(pattern.trim_matches('*')),
+            (Some(end), None) => self.name.ends_with(end),
+            (None, Some(start)) => self.name.starts_with(start),
+            (None, None) => self.name == *pattern,
+        })
+    }
 }
 
 impl fmt::Display for Difference<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { name, primary, standby, is_secret } = self;
+        let Self { name, primary, standby, is_secret, .. } = self;
         if *is_secret {
             return write!(f, "{name} has another value there");
         }
@@ -111,7 +146,7 @@ impl fmt::Display for Difference<'_> {
 /// A kind of difference after which clients would fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Harm {
-    /// The name under which `readiness.accepts` accepts it.
+    /// The name under which `readiness.accepts` accepts all differences of this kind. It is no longer offered.
     pub(crate) name: &'static str,
     /// What a move would cause.
     pub(crate) effect: &'static str,
@@ -127,15 +162,45 @@ impl Harm {
     pub(crate) const RELEASE: Self = Self { name: "release", effect: "a move would start another release" };
 }
 
+/// What a difference would do to the clients after a move.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Impact {
+    /// Clients would fail.
+    Harm(Harm),
+    /// Nothing shows that they would fail, or that they would not.
+    Unknown,
+    /// It cannot change an answer.
+    Harmless,
+}
+
+/// A difference that is not known to be harmless.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Objection {
+    /// What differs, such as `search_path` or `login invoicer`.
+    pub(crate) name: String,
+    /// `None` if it is not known whether a client would fail.
+    pub(crate) harm: Option<Harm>,
+    pub(crate) text: String,
+}
+
+impl fmt::Display for Objection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.harm {
+            Some(harm) => write!(f, "{}: {}", harm.effect, one_line(&self.text)),
+            None => f.write_str(&one_line(&self.text)),
+        }
+    }
+}
+
 /// The comparison of the two sides of a part.
 pub(crate) struct Comparison<'a> {
     pub(crate) subject: &'a str,
     pub(crate) aspect: Aspect,
-    pub(crate) harm_of: fn(&Difference<'_>) -> Option<Harm>,
+    pub(crate) impact_of: fn(&Difference<'_>) -> Impact,
 }
 
 impl Comparison<'_> {
-    /// Returns a finding for each kind of harm, and one that shows the other differences and what was not read.
+    /// Returns a finding for each difference that is not harmless, and one that shows the others and what was not read.
     pub(crate) fn findings(
         &self,
         primary: Result<Description, Failure>,
@@ -146,38 +211,71 @@ impl Comparison<'_> {
             (Ok(primary), Ok(standby)) => (primary, standby),
             (Err(failure), _) | (_, Err(failure)) => return vec![summary.with_measurement(NOT_COMPARED, failure)],
         };
-        let mut by_harm: BTreeMap<Option<Harm>, Vec<String>> = BTreeMap::new();
+        let (mut objections, mut harmless) = (Vec::new(), Vec::new());
         for difference in differences(&primary, &standby) {
-            by_harm.entry((self.harm_of)(&difference)).or_default().push(difference.to_string());
-        }
-        let count = format!("{} values", primary.properties.len());
-        let mut findings = Vec::new();
-        for (harm, texts) in by_harm {
-            let Some(Harm { name, effect }) = harm else {
-                summary = summary.with_measurement("on the primary", list(texts));
-                continue;
-            };
-            let (subject, problem) = (format!("{} ({name})", self.subject), format!("{effect}: {}", list(texts)));
-            let mut finding = acceptable_finding(subject, self.aspect, name, problem).with(AFFECTS, "the clients");
-            if primary.is_in_rollout || standby.is_in_rollout {
-                finding = finding.with_measurement(IN_ROLLOUT, "under way");
+            let (name, text) = (difference.name.to_owned(), difference.to_string());
+            match (self.impact_of)(&difference) {
+                Impact::Harm(harm) => objections.push(Objection { name, harm: Some(harm), text }),
+                Impact::Unknown => objections.push(Objection { name, harm: None, text }),
+                Impact::Harmless => harmless.push(one_line(&text)),
             }
-            findings.push(finding.with_measurement(COMPARED, &count));
+        }
+        let mut findings = self.objection_findings(objections);
+        if primary.is_in_rollout || standby.is_in_rollout {
+            findings = findings.into_iter().map(|own| own.with_measurement(IN_ROLLOUT, "under way")).collect();
+        }
+        if !harmless.is_empty() {
+            summary = summary.with_measurement(HARMLESS, harmless.join("; "));
         }
         if let Some(unread) = primary.unread.first().or(standby.unread.first()) {
             summary = summary.with_measurement(NOT_COMPARED, one_line(unread));
         }
-        findings.push(summary.with_measurement(COMPARED, count));
+        findings.push(summary.with_measurement(COMPARED, format!("{} values", primary.properties.len())));
         findings
+    }
+
+    /// Returns the findings of a check that does not compare named values, or one that says that `what` is unread.
+    pub(crate) fn findings_of(&self, what: &str, objections: Result<Vec<Objection>, Failure>) -> Vec<Finding> {
+        match objections {
+            Ok(objections) => self.objection_findings(objections),
+            Err(failure) => vec![
+                Finding::ready(format!("{} (clients)", self.subject), self.aspect)
+                    .with_measurement(NOT_COMPARED, one_line(&format!("{what} cannot be read: {failure}"))),
+            ],
+        }
+    }
+
+    fn objection_findings(&self, mut objections: Vec<Objection>) -> Vec<Finding> {
+        objections.sort_by_key(|objection| objection.harm.is_none());
+        let mut names = BTreeSet::new();
+        objections.retain(|objection| names.insert(objection.name.clone()));
+        if objections.len() > MAX_FINDINGS {
+            let rest = objections.split_off(MAX_FINDINGS);
+            let text = format!("{} more things differ, such as: {}", rest.len(), rest[0].text);
+            objections.push(Objection { name: "all further differences".into(), harm: rest[0].harm, text });
+        }
+        let finding = |objection: Objection| {
+            let name = one_line(&objection.name);
+            let finding = match objection.harm {
+                Some(Harm { name: kind, .. }) => {
+                    acceptable_finding(format!("{} ({kind})", self.subject), self.aspect, kind, objection.to_string())
+                        .with(AFFECTS, "the clients")
+                }
+                None => Finding::ready(format!("{} ({name})", self.subject), self.aspect)
+                    .with_measurement(NOT_PROVED, &objection),
+            };
+            finding.with_measurement(DIFFERENCE, name).with_measurement(COMPARED, "1 value")
+        };
+        objections.into_iter().map(finding).collect()
     }
 }
 
-/// Returns a sentence for each kind of harm, for a person who is setting the pair up. Readiness names what is unread.
+/// Returns a sentence for each harm, for a person who is setting the pair up. Readiness names what is unread.
 pub(crate) fn harms(
-    harm_of: fn(&Difference<'_>) -> Option<Harm>,
+    impact_of: fn(&Difference<'_>) -> Impact,
     (primary, standby): (Result<Description, Failure>, Result<Description, Failure>),
 ) -> Vec<String> {
-    let findings = Comparison { subject: "", aspect: Aspect::Matches, harm_of }.findings(primary, standby);
+    let findings = Comparison { subject: "", aspect: Aspect::Matches, impact_of }.findings(primary, standby);
     let harmful = findings.iter().filter(|finding| finding.seen.contains_key(AFFECTS));
     harmful.map(|finding| finding.verdict.reason().to_owned()).collect()
 }
@@ -195,17 +293,10 @@ pub(crate) fn differences<'a>(primary: &'a Description, standby: &'a Description
             None => if_unlisted.filter(|_| side.unread.is_empty()),
         };
         let is_secret = own.into_iter().chain(other).any(|property| property.is_secret);
-        Some(Difference { name, primary: value(primary, own)?, standby: value(standby, other)?, is_secret })
+        let category = own.or(other)?.category.as_str();
+        Some(Difference { name, primary: value(primary, own)?, standby: value(standby, other)?, category, is_secret })
     };
     names.into_iter().filter_map(difference).filter(|own| own.primary != own.standby).collect()
-}
-
-fn list(mut texts: Vec<String>) -> String {
-    if texts.len() > MAX_LISTED {
-        let more = texts.split_off(MAX_LISTED).len();
-        texts.push(format!("and {more} more"));
-    }
-    one_line(&texts.join("; "))
 }
 
 /// Describes the image of a container. Each region may have a registry of its own, so its host is left out.
@@ -222,7 +313,11 @@ mod tests {
     const COMPARISON: Comparison<'static> = Comparison {
         subject: "db",
         aspect: Aspect::Matches,
-        harm_of: |difference| difference.is_missing("module ").then_some(Harm::EXTENSIONS),
+        impact_of: |difference| match difference.name {
+            _ if difference.is_missing("module ") => Impact::Harm(Harm::EXTENSIONS),
+            "size" => Impact::Harmless,
+            _ => Impact::Unknown,
+        },
     };
 
     fn side(settings: &[(&str, &str)]) -> Description {
@@ -234,10 +329,10 @@ mod tests {
         let primary = side(&[("same", "1"), ("size", "2"), ("command", "canary"), ("requirepass", "12"), ("new", "1")]);
         let standby = side(&[("same", "1"), ("size", "3"), ("command", "other"), ("requirepass", "34")]);
         let findings = COMPARISON.findings(Ok(primary), Ok(standby));
-        assert_eq!(
-            findings[0].measured["on the primary"],
-            "command has another value there; requirepass has another value there; size is 2, and 3 there"
-        );
+        assert_eq!(findings[0].measured[NOT_PROVED], "command has another value there");
+        assert_eq!(findings[1].measured[NOT_PROVED], "requirepass has another value there");
+        assert_eq!(findings[2].measured[HARMLESS], "size is 2, and 3 there");
+        assert!(!findings[2].measured.contains_key(NOT_PROVED));
     }
 
     #[test]

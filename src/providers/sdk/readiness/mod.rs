@@ -7,6 +7,7 @@
 
 pub mod database;
 pub(crate) mod description;
+pub(crate) mod logins;
 pub mod reachability;
 pub(crate) mod workload;
 
@@ -35,6 +36,22 @@ pub const NOT_COMPARED: &str = "not compared with the primary";
 /// The measurement of a check that passes for lack of evidence. It says what would prove it.
 #[doc(hidden)]
 pub const NOT_PROVED: &str = "not proved";
+/// The measurement of a check that has tried the step's own request. It says what was accepted. A step without one
+/// has no evidence, however many of its checks pass.
+#[doc(hidden)]
+pub const PROVED_BY: &str = "proved by";
+/// The measurement that names one difference between the sides, for `readiness.accepts`.
+#[doc(hidden)]
+pub const DIFFERENCE: &str = "difference";
+/// The measurement that lists the differences which cannot change an answer.
+#[doc(hidden)]
+pub const HARMLESS: &str = "on the primary";
+/// The measurement of a host to which a database itself connects.
+#[doc(hidden)]
+pub const NEEDS_HOST: &str = "connects to";
+/// The name under which a disk that is too small for a copy of its database is accepted.
+#[doc(hidden)]
+pub const ROOM_FOR_COPY: &str = "room_for_copy";
 /// The fact of a difference after which clients would fail. A rolling change may cause one for a while.
 #[doc(hidden)]
 pub const AFFECTS: &str = "affects";

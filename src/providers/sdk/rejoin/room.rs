@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use crate::sdk::action::phases::run_blocking;
-use crate::sdk::readiness::acceptable_finding;
+use crate::sdk::readiness::{ROOM_FOR_COPY, acceptable_finding};
 use model::{Aspect, Finding};
 
 /// The space that must stay free, because the journal may be on the same disk.
@@ -50,7 +50,7 @@ pub(crate) fn problem(directory: &Path, bytes: u64) -> Option<String> {
 
 /// Returns the finding for a [`problem`]. One about permissions counts whatever the roles are.
 pub(crate) fn finding(subject: &str, problem: String) -> Finding {
-    acceptable_finding(format!("{subject} (room for a copy)"), Aspect::Permitted, "room_for_copy", problem)
+    acceptable_finding(format!("{subject} (room for a copy)"), Aspect::Permitted, ROOM_FOR_COPY, problem)
 }
 
 /// Returns a finding if `bytes` would not fit into a directory on the daemon's machine.

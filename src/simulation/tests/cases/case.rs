@@ -86,6 +86,18 @@ impl Case {
         player.daemons.send_to_members(&EngineEvent::Reload(Box::new(settings)), &mut player.world, referee);
     }
 
+    /// Says, as readiness would, that clients would fail in these regions.
+    pub(super) fn report_unlike(&mut self, regions: &[usize]) {
+        let is_named = |own: &&ScenarioSettings| {
+            let target = own.regions.as_ref().and_then(|pair| self.world().services[SHOP].region(&pair.to));
+            target.is_some_and(|target| regions.contains(&target))
+        };
+        let unlike = self.engine().settings().scenarios.iter().filter(is_named).map(|own| own.name.clone()).collect();
+        let event = EngineEvent::StandbysCompared { unlike };
+        let History { player, referee, .. } = &mut self.history;
+        player.daemons.send_to_members(&event, &mut player.world, referee.as_mut().unwrap());
+    }
+
     pub(super) fn elapsed(&self) -> Duration {
         self.history.player.elapsed()
     }

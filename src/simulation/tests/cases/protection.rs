@@ -88,3 +88,31 @@ fn service_that_would_not_notice_the_loss_of_its_region_is_unprotected() {
     });
     assert_eq!(reason(&case), Some(Reason::Blind));
 }
+
+#[test]
+fn standby_that_would_fail_clients_comes_last_and_is_no_obstacle() {
+    for (unlike, target) in [(&[][..], B), (&[B], C), (&[B, C], B)] {
+        let mut case = Case::new(Setup { regions: 3, ..Setup::default() });
+        case.report_unlike(unlike);
+        case.fail_over(A, target);
+    }
+    let mut case = Case::new(Setup { regions: 3, ..Setup::default() });
+    case.report_unlike(&[B]);
+    case.lose(C);
+    case.run_for(30);
+    case.fail_over(A, B);
+}
+
+#[test]
+fn cool_down_takes_no_protection_in_a_mode_that_asks_anyway() {
+    for (mode, reason) in [(Mode::Auto, Some(Reason::CoolDown)), (Mode::Approve, None)] {
+        let mut case = Case::new(Setup::default());
+        case.lose(A);
+        case.run_for(20);
+        case.restart(A);
+        case.expect_protected(B);
+        case.reload(|settings| (settings.mode, settings.cool_down) = (mode, HumanDuration::secs(3_600)));
+        case.run_for(5);
+        assert_eq!(case.reason(), reason, "{}", case.trace());
+    }
+}

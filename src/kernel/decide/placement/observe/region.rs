@@ -40,6 +40,7 @@ pub(super) fn observe_region(
     };
     let is_doubtful =
         directions.len() > 1 && application != Application::Up && was_left_for_application(inputs, direction);
+    let is_unlike = |own: &Direction<'_>| inputs.status.unlike_standbys.contains(&own.scenario.name);
     let mut region = Region {
         is_partly_promoted: database == Database::Writable && !observed.is_target_all_writable(),
         data: data(inputs, observed, direction),
@@ -49,6 +50,7 @@ pub(super) fn observe_region(
         fitness: fitness(inputs, now, direction, application),
         awaits_rejoin: direction.pending(inputs.ledger).is_some(),
         was_tried: direction.was_tried(inputs, directions) || is_doubtful,
+        is_unlike: is_unlike(&direction) && !database.takes_writes() && !directions.iter().all(is_unlike),
         ..Region::new(database, traffic)
     };
     region.succession = standing(inputs, observed, direction, &region);

@@ -8,6 +8,7 @@ use crate::aws;
 use crate::aws::PHASE_TIMEOUT;
 use crate::aws::rds::api::{fetch_cluster, fetch_instance, paced_client};
 use crate::aws::rds::differences::{Weakness, capacity_units, settings, weaknesses};
+use crate::aws::rds::parameters::impact_of;
 use crate::sdk::action::autoscaler::PLANNED_LIMITS_KEY;
 use crate::sdk::action::last_known;
 use crate::sdk::action::phases::call_deadline;
@@ -132,7 +133,7 @@ impl Secondary<'_> {
             _ => Vec::new(),
         };
         let describe = |side: Result<Writer, Failure>| side.map(|side| settings(&side.settings()).into());
-        let comparison = Comparison { subject, aspect: Aspect::Matches, harm_of: |_| None };
+        let comparison = Comparison { subject, aspect: Aspect::Matches, impact_of };
         findings.extend(comparison.findings(describe(primary), describe(secondary)));
         findings
     }

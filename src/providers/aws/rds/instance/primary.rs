@@ -8,7 +8,7 @@ use crate::aws::PHASE_TIMEOUT;
 use crate::aws::rds::api::fetch_instance;
 use crate::aws::rds::dependents::{ProxyTarget, fetch_proxy_targets, proxies_of};
 use crate::aws::rds::differences::{iam_login_id, weaknesses};
-use crate::aws::rds::parameters::{describe, harm_of};
+use crate::aws::rds::parameters::{describe, impact_of};
 use crate::aws::rds::settings::rejoin::{RETIRED, derived_name};
 use crate::aws::rds::tags::backup_retention;
 use crate::sdk::action::last_known;
@@ -97,7 +97,7 @@ impl<'a> Primary<'a> {
             describe(self.clients, self.replica_region, self.replica, deadline)
         );
         let subject = &self.subject("settings");
-        findings.extend(Comparison { subject, aspect: Aspect::Matches, harm_of }.findings(own, other));
+        findings.extend(Comparison { subject, aspect: Aspect::Matches, impact_of }.findings(own, other));
         match self.compare_proxies(deadline).await {
             Ok(finding) => findings.extend(finding),
             Err(failure) => findings.push(self.not_compared("proxies", &failure)),

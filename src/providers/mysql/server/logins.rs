@@ -1,0 +1,246 @@
+//! Asks whether the replica's accounts would admit the clients of its primary. An account that was made before the
+//! replication, or with `sql_log_bin = 0`, is not replicated, and one that is may name the primary's subnet.
+//! <https://dev.mysql.com/doc/refman/8.4/en/connection-access.html>
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+
+use crate::mysql::client::Session;
+use crate::sdk::failure::Failure;
+use crate::sdk::readiness::description::Objection;
+use crate::sdk::readiness::logins::{Admission, Client, Network, Origin, Site, admission, doubt, refusal};
+
+/// The sessions of others than the server's own threads, its replicas and the daemon.
+const SESSIONS: &str = "SELECT DISTINCT USER AS name, HOST AS origin FROM information_schema.PROCESSLIST \
+    WHERE COMMAND NOT IN ('Daemon', 'Connect') AND COMMAND NOT LIKE 'Binlog Dump%' AND HOST <> '' \
+    AND USER <> SUBSTRING_INDEX(CURRENT_USER(), '@', 1) LIMIT 5000";
+/// The columns differ between MySQL and MariaDB.
+const ACCOUNTS: &str = "SELECT *, SHA2(authentication_string, 256) AS digest FROM mysql.user \
+    WHERE user <> SUBSTRING_INDEX(CURRENT_USER(), '@', 1)";
+/// MariaDB keeps the lock of an account here.
+const LOCKED: &str =
+    "SELECT CONCAT(user, '@', host) FROM mysql.global_priv WHERE priv LIKE '%\"account_locked\":true%'";
+/// A checksum of each account's privileges.
+const RIGHTS: &str = "SELECT GRANTEE, BIT_XOR(CRC32(what)) AS rights FROM ( \
+    SELECT GRANTEE, PRIVILEGE_TYPE AS what FROM information_schema.USER_PRIVILEGES UNION ALL \
+    SELECT GRANTEE, CONCAT_WS(' ', PRIVILEGE_TYPE, TABLE_SCHEMA) FROM information_schema.SCHEMA_PRIVILEGES UNION ALL \
+    SELECT GRANTEE, CONCAT_WS(' ', PRIVILEGE_TYPE, TABLE_SCHEMA, TABLE_NAME) FROM information_schema.TABLE_PRIVILEGES \
+    ) AS granted GROUP BY GRANTEE";
+/// The plugin whose hashes have no salt, so that two of them differ only if the passwords do.
+const UNSALTED: &str = "mysql_native_password";
+
+#[derive(Clone, Default)]
+struct Account {
+    user: String,
+    host: String,
+    plugin: String,
+    digest: String,
+    rights: String,
+    /// What it requires of TLS.
+    tls: String,
+    is_locked: bool,
+}
+
+impl Account {
+    fn network(&self) -> Option<Network> {
+        if let Some((address, mask)) = self.host.split_once('/') {
+            let address = address.parse().ok()?;
+            let by_mask = mask.parse().ok().map(|mask| Network::with_mask(address, mask));
+            return by_mask.or_else(|| Some(Network { address, bits: mask.parse().ok()? }));
+        }
+        let Some(start) = self.host.strip_suffix(".%") else {
+            let address: IpAddr = self.host.parse().ok()?;
+            return Some(Network { address, bits: if address.is_ipv4() { 32 } else { 128 } });
+        };
+        let start = start.trim_end_matches(".%");
+        let missing = 4_usize.checked_sub(start.split('.').count())?;
+        let address = format!("{start}{}", ".0".repeat(missing)).parse().ok()?;
+        Some(Network { address, bits: 32 - 8 * u32::try_from(missing).ok()? })
+    }
+
+    fn covers(&self, origin: &Origin) -> bool {
+        match (origin, self.network()) {
+            (Origin::Address(address), Some(network)) => network.contains(*address),
+            (Origin::Address(address), None) if self.host == "localhost" => address.is_loopback(),
+            (Origin::Socket, Some(network)) => network.address.is_loopback(),
+            (Origin::Socket, None) => is_like("localhost", &self.host),
+            // The server has matched the address too, which it does not show.
+            (Origin::Host(_), Some(network)) => !network.address.is_loopback(),
+            (_, None) => is_like(&origin.to_string(), &self.host),
+        }
+    }
+
+    fn is_remote(&self) -> bool {
+        self.host != "localhost" && !self.network().is_some_and(|network| network.address.is_loopback())
+    }
+
+    /// Compares it with the primary's account of a client.
+    fn objection(&self, own: &Self, is_seen: bool) -> Option<Objection> {
+        let user = &own.user;
+        let has_other_password = (&self.plugin, &self.digest) != (&own.plugin, &own.digest);
+        if has_other_password && is_seen && self.plugin == UNSALTED && own.plugin == UNSALTED {
+            Some(refusal(user, format!("{user} has another password there")))
+        } else if has_other_password {
+            Some(doubt(
+                user,
+                format!("the password of {user} has another hash on the standby: set it on the primary again"),
+            ))
+        } else if (&self.rights, &self.tls) != (&own.rights, &own.tls) {
+            Some(doubt(
+                user,
+                format!("{user} has other privileges or requirements on the standby: compare `SHOW GRANTS`"),
+            ))
+        } else {
+            None
+        }
+    }
+}
+
+/// Matches a host's name against a pattern with `%`.
+fn is_like(name: &str, pattern: &str) -> bool {
+    let Some((start, rest)) = pattern.split_once('%') else { return pattern.is_empty() || name == pattern };
+    let (middle, end) = rest.rsplit_once('%').unwrap_or(("", rest));
+    let between = name.strip_prefix(start).and_then(|name| name.strip_suffix(end));
+    between.is_some_and(|name| middle.split('%').all(|part| name.contains(part)))
+}
+
+struct Server {
+    site: Site,
+    /// The most specific host first, as the server sorts them.
+    accounts: Vec<Account>,
+}
+
+impl Server {
+    fn new(address: Option<IpAddr>, mut accounts: Vec<Account>) -> Self {
+        accounts.sort_by_key(|own| std::cmp::Reverse(own.host.find('%').unwrap_or(usize::MAX)));
+        Self { site: Site { address, networks: accounts.iter().filter_map(Account::network).collect() }, accounts }
+    }
+
+    async fn fetch(session: &mut Session) -> Result<Self, Failure> {
+        let (rows, rights) = (session.query(ACCOUNTS).await?, session.query(RIGHTS).await?);
+        let rights: HashMap<&str, &str> = rights.iter().map(|row| (row.first(), row.text("rights"))).collect();
+        let is_mariadb = rows.first().is_some_and(|row| row.name("is_role").is_some());
+        let locked = if is_mariadb { session.query(LOCKED).await? } else { Vec::new() };
+        let mut accounts = Vec::new();
+        for row in rows.iter().filter(|row| row.text("is_role") != "Y") {
+            let (user, host) = (row.text("user"), row.text("host"));
+            accounts.push(Account {
+                user: user.to_owned(),
+                host: host.to_ascii_lowercase(),
+                plugin: row.text("plugin").to_owned(),
+                digest: row.text("digest").to_owned(),
+                rights: rights.get(format!("'{user}'@'{host}'").as_str()).copied().unwrap_or_default().to_owned(),
+                tls: row.text("ssl_type").to_owned(),
+                is_locked: row.text("account_locked") == "Y"
+                    || row.text("password_expired") == "Y"
+                    || locked.iter().any(|own| own.first() == format!("{user}@{host}")),
+            });
+        }
+        Ok(Self::new(Some(session.ip), accounts))
+    }
+
+    fn account_for(&self, user: &str, origin: &Origin) -> Option<&Account> {
+        self.accounts.iter().find(|own| own.user == user && own.covers(origin)).filter(|own| !own.is_locked)
+    }
+
+    fn usable_accounts(&self) -> impl Iterator<Item = &Account> {
+        self.accounts.iter().filter(|own| !own.is_locked && !own.user.is_empty())
+    }
+}
+
+/// Returns the clients that have a session with the primary now.
+pub(crate) async fn fetch_clients(primary: &mut Session) -> Result<Vec<Client>, Failure> {
+    let mut clients = Vec::new();
+    for row in primary.query(SESSIONS).await? {
+        let host = row.text("origin");
+        let host = host.rsplit_once(':').map_or(host, |(host, _port)| host).trim_matches(['[', ']']);
+        let origin = match host.parse::<IpAddr>() {
+            Ok(address) => Origin::Address(address.to_canonical()),
+            Err(_) if host == "localhost" => Origin::Socket,
+            Err(_) => Origin::Host(host.to_ascii_lowercase()),
+        };
+        clients.push(Client { user: row.text("name").to_owned(), database: String::new(), origin, uses_tls: false });
+    }
+    Ok(clients)
+}
+
+/// Returns what speaks against the standby's admitting the clients that were `seen`, and the primary's other logins.
+pub(crate) async fn objections(
+    primary: &mut Session,
+    standby: &mut Session,
+    seen: &[Client],
+) -> Result<Vec<Objection>, Failure> {
+    let (primary, standby) = tokio::try_join!(Server::fetch(primary), Server::fetch(standby))?;
+    Ok(compare(&primary, &standby, seen))
+}
+
+fn compare(primary: &Server, standby: &Server, seen: &[Client]) -> Vec<Objection> {
+    // Such as the exporter on each machine.
+    let has_counterpart = |own: &Account| {
+        let is_own = |other: &Account| primary.accounts.iter().all(|any| any.user != other.user);
+        standby.usable_accounts().any(|other| !other.is_remote() && other.rights == own.rights && is_own(other))
+    };
+    let of_client = |Client { user, origin, .. }: &Client| {
+        let own = primary.account_for(user, origin)?;
+        match admission(origin, (&primary.site, &standby.site), |origin| standby.account_for(user, origin)) {
+            // A local account's password is in a file on its own machine.
+            Admission::By(other) if !own.is_remote() && !other.is_remote() => None,
+            Admission::By(other) => other.objection(own, true),
+            Admission::OnlyFromLostNetwork => Some(doubt(
+                user,
+                format!(
+                    "the standby admits {user} only from {}, the primary's network: add an account for its own",
+                    own.host
+                ),
+            )),
+            Admission::Refused if !own.is_remote() && has_counterpart(own) => None,
+            Admission::Refused => {
+                Some(refusal(user, format!("it lacks an account for {user}, which logs in from {origin}")))
+            }
+        }
+    };
+    let of_account = |own: &Account| {
+        let others: Vec<_> =
+            standby.usable_accounts().filter(|other| other.user == own.user && other.is_remote()).collect();
+        if others.is_empty() {
+            return Some(doubt(&own.user, format!("the standby lacks the account {}@{}", own.user, own.host)));
+        }
+        let objections: Option<Vec<Objection>> = others.iter().map(|other| other.objection(own, false)).collect();
+        objections?.pop()
+    };
+    let unseen = primary.usable_accounts().filter(|own| own.is_remote()).filter_map(of_account);
+    seen.iter().filter_map(of_client).chain(unseen).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replica_must_admit_each_client_from_where_it_will_run() {
+        let server = |address: &str, host: &str, plugin: &str, digest: &str| {
+            let (host, plugin, digest) = (host.into(), plugin.into(), digest.into());
+            Server::new(
+                address.parse().ok(),
+                vec![Account { user: "web".into(), host, plugin, digest, ..Account::default() }],
+            )
+        };
+        let origin = Origin::Address([10, 1, 7, 7].into());
+        let seen = [Client { user: "web".into(), database: String::new(), origin, uses_tls: false }];
+        let (broken, not_proved) = (Some(true), Some(false));
+        for (host, plugin, digest, expected) in [
+            ("%", UNSALTED, "a", None),
+            ("10.2.%", UNSALTED, "a", None),
+            ("10.2.0.0/255.255.0.0", UNSALTED, "a", None),
+            ("10.1.%", UNSALTED, "a", not_proved),
+            ("localhost", UNSALTED, "a", broken),
+            ("%", UNSALTED, "b", broken),
+            ("%", "caching_sha2_password", "b", not_proved),
+        ] {
+            let (primary, standby) =
+                (server("10.1.0.1", "10.1.%", plugin, "a"), server("10.2.0.1", host, plugin, digest));
+            let objections = compare(&primary, &standby, &seen);
+            assert_eq!(objections.first().map(|own| own.harm.is_some()), expected, "{host}: {objections:?}");
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! Asks whether the replica's users would admit the clients of its master. Users are not replicated.
+//! <https://redis.io/docs/latest/operate/oss_and_stack/management/security/acl/>
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::time::Instant;
+
+use redis::aio::MultiplexedConnection;
+use redis::cmd;
+
+use super::client::query;
+use crate::sdk::clients::Failure;
+use crate::sdk::readiness::description::Objection;
+use crate::sdk::readiness::logins::{Client, Origin, doubt, refusal};
+
+/// The words of a rule that only some versions print, and that take no right away.
+const NEUTRAL_WORDS: [&str; 4] = ["sanitize-payload", "skip-sanitize-payload", "resetchannels", "alldbs"];
+
+/// A user that is switched on, and that has a password or needs none.
+struct User {
+    /// Empty if it needs no password.
+    hashes: BTreeSet<String>,
+    rights: Vec<String>,
+}
+
+impl User {
+    fn has_rights_of(&self, other: &Self) -> bool {
+        let has = |word: &str| self.rights.iter().any(|own| own == word);
+        let has_all = has("+@all") && has("~*") && self.rights.iter().all(|word| !word.starts_with('-'));
+        let has_channels = has("&*") || other.rights.iter().all(|word| !word.starts_with('&'));
+        BTreeSet::from_iter(&self.rights) == BTreeSet::from_iter(&other.rights) || (has_all && has_channels)
+    }
+}
+
+type Users = BTreeMap<String, User>;
+
+/// Parses a line of `ACL LIST`. Returns `None` for a user that nobody can log in as.
+fn parse_user(line: &str) -> Option<(String, User)> {
+    let mut words = line.split(' ').skip(1);
+    let (name, mut user) = (words.next()?, User { hashes: BTreeSet::new(), rights: Vec::new() });
+    let mut needs_password = true;
+    for word in words {
+        match word {
+            "off" => return None,
+            "nopass" => needs_password = false,
+            _ if word == "on" || NEUTRAL_WORDS.contains(&word) => {}
+            _ if word.starts_with('#') => user.hashes.extend([word.to_owned()]),
+            _ => user.rights.push(word.to_owned()),
+        }
+    }
+    (!needs_password || !user.hashes.is_empty()).then(|| (name.to_owned(), user))
+}
+
+async fn fetch_users(server: &mut MultiplexedConnection, deadline: Instant) -> Result<Users, Failure> {
+    let lines: Vec<String> = query(server, cmd("ACL").arg("LIST"), deadline).await?;
+    Ok(lines.iter().filter_map(|line| parse_user(line)).collect())
+}
+
+/// Returns the clients that are connected now, without the replicas and the daemon. There are none if the daemon's user
+/// may not list them: a difference is then not proved, and never broken.
+pub(super) async fn fetch_clients(master: &mut MultiplexedConnection, deadline: Instant) -> Vec<Client> {
+    let own_id = query::<u64>(master, cmd("CLIENT").arg("ID"), deadline).await.unwrap_or_default();
+    let list = query::<String>(master, cmd("CLIENT").arg("LIST"), deadline).await.unwrap_or_default();
+    parse_clients(&list, &own_id.to_string())
+}
+
+fn parse_clients(list: &str, own_id: &str) -> Vec<Client> {
+    fn field<'a>(line: &'a str, key: &str) -> Option<&'a str> {
+        line.split(' ').find_map(|pair| pair.strip_prefix(key)?.strip_prefix('='))
+    }
+    let client = |line: &str| {
+        let address = |key| Some(field(line, key)?.parse::<SocketAddr>().ok()?.ip());
+        let remote = address("addr").filter(|own| !own.is_loopback() && Some(*own) != address("laddr"));
+        let origin = remote.map_or(Origin::Socket, Origin::Address);
+        Some(Client { user: field(line, "user")?.to_owned(), database: String::new(), origin, uses_tls: false })
+    };
+    let own = list.lines().find(|line| field(line, "id") == Some(own_id)).and_then(client);
+    // A connection that has not logged in yet is listed with the default user.
+    let is_client = |line: &&str| {
+        !field(line, "flags").is_some_and(|flags| flags.contains(['S', 'M']))
+            && !matches!(field(line, "cmd"), Some("NULL" | "auth" | "hello"))
+    };
+    let others = list.lines().filter(is_client).filter_map(client).filter(|other| Some(other) != own.as_ref());
+    others.collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// Returns what speaks against the replica's admitting the clients that were `seen`, and the master's other users.
+pub(super) async fn objections(
+    master: &mut MultiplexedConnection,
+    replica: &mut MultiplexedConnection,
+    seen: &[Client],
+    deadline: Instant,
+) -> Result<Vec<Objection>, Failure> {
+    let (own, other) = tokio::try_join!(fetch_users(master, deadline), fetch_users(replica, deadline))?;
+    Ok(compare(&own, &other, seen))
+}
+
+fn compare(master: &Users, replica: &Users, seen: &[Client]) -> Vec<Objection> {
+    let check = |(name, own): (&String, &User)| {
+        let sessions = || seen.iter().filter(|client| client.user == *name);
+        let certain = if sessions().next().is_some() { refusal } else { doubt };
+        let Some(other) = replica.get(name) else {
+            // Such as the exporter on each machine.
+            let is_counterpart =
+                |(name, other): (&String, &User)| !master.contains_key(name) && other.rights == own.rights;
+            let is_monitor = sessions().all(|client| client.origin.is_local())
+                && !own.rights.iter().any(|word| ["+@all", "+@write"].contains(&word.as_str()));
+            let is_replaced = is_monitor && replica.iter().any(is_counterpart);
+            return (!is_replaced).then(|| certain(name, format!("user {name} is present, and missing there")));
+        };
+        if !other.hashes.is_empty() && own.hashes.is_disjoint(&other.hashes) {
+            Some(certain(name, format!("user {name} has another password there")))
+        } else if !other.hashes.is_empty() && !own.hashes.is_subset(&other.hashes) {
+            Some(doubt(name, format!("user {name} lacks one of its passwords on the standby")))
+        } else if !other.has_rights_of(own) {
+            let (own, other) = (own.rights.join(" "), other.rights.join(" "));
+            Some(doubt(name, format!("user {name} has `{own}`, and `{other}` there")))
+        } else {
+            None
+        }
+    };
+    master.iter().filter_map(check).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replica_must_know_each_password_of_a_client() {
+        let list = "id=1 addr=10.0.0.9:1 laddr=10.0.0.1:6379 flags=N cmd=client|list user=default\n\
+            id=2 addr=10.0.0.7:1 laddr=10.0.0.1:6379 flags=N cmd=get user=web\n\
+            id=3 addr=10.0.0.1:1 laddr=10.0.0.1:6379 flags=N cmd=info user=east\n\
+            id=4 addr=10.0.1.1:1 laddr=10.0.0.1:6379 flags=S cmd=replconf user=job";
+        let seen = parse_clients(list, "1");
+        let (broken, not_proved) = (Some(true), Some(false));
+        for (own, other, expected) in [
+            ("web on #a ~* +@all", "web on sanitize-payload #a #b ~* +@all", None),
+            ("web on #a ~* +get", "web on nopass ~* &* +@all", None),
+            ("web on #a ~* +@all", "web on #b ~* +@all", broken),
+            ("web on #a ~* +@all", "web off #a ~* +@all", broken),
+            ("web on #a #b ~* +@all", "web on #a ~* +@all", not_proved),
+            ("web on #a ~* +@all", "web on #a ~* +get", not_proved),
+            ("job on #a ~* +@all", "job on #b ~* +@all", not_proved),
+            ("job off #a ~* +@all", "web on #b ~* +@all", None),
+            ("east on #a -@all +info", "west on #b -@all +info", None),
+            ("east on #a -@all +info", "west on #b -@all +ping", broken),
+        ] {
+            let users = |rule: &str| parse_user(&format!("user {rule}")).into_iter().collect();
+            let objections = compare(&users(own), &users(other), &seen);
+            assert_eq!(objections.first().map(|own| own.harm.is_some()), expected, "{own}: {objections:?}");
+            assert!(!format!("{objections:?}").contains('#'), "no hash is shown");
+        }
+    }
+}

@@ -1,0 +1,265 @@
+//! Remembers who logs in to a primary, and works out from where each client would log in after a move.
+//!
+//! Only names and addresses are kept. A password's hash is compared by the database's own module, and never leaves it.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::IpAddr;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::Instant;
+
+use serde::{Deserialize, Serialize};
+
+use super::description::{Harm, Objection};
+use crate::sdk::action::phases::run_blocking;
+use crate::sdk::clients::Clients;
+use crate::sdk::config::SecretText;
+use crate::sdk::hex;
+use crate::sdk::host::private_file;
+
+const MAX_CLIENTS: usize = 256;
+/// A client is forgotten after this many days without a session. A weekly job is still known.
+const MAX_IDLE_DAYS: i64 = 8;
+
+/// From where a client logs in.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Origin {
+    Socket,
+    Address(IpAddr),
+    /// The server shows a host name in place of the address.
+    Host(String),
+}
+
+impl Origin {
+    /// True on the server's own machine, whatever that server is.
+    pub(crate) fn is_local(&self) -> bool {
+        match self {
+            Self::Socket => true,
+            Self::Address(address) => address.is_loopback(),
+            Self::Host(_) => false,
+        }
+    }
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Socket => f.write_str("the local socket"),
+            Self::Address(address) => write!(f, "{address}"),
+            Self::Host(name) => f.write_str(name),
+        }
+    }
+}
+
+/// A client that has had a session with the primary.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Client {
+    pub(crate) user: String,
+    /// Empty if no rule of the server depends on it.
+    pub(crate) database: String,
+    pub(crate) origin: Origin,
+    pub(crate) uses_tls: bool,
+}
+
+impl Client {
+    /// The machines of one subnet count as one client, so that a fleet of pods does not push the others out.
+    fn key(&self) -> Self {
+        let origin = match self.origin {
+            Origin::Address(address) => Origin::Address(Network::around(address).address),
+            ref other => other.clone(),
+        };
+        Self { origin, ..self.clone() }
+    }
+}
+
+/// Returns the objection that the standby would refuse a client that was seen.
+pub(crate) fn refusal(user: &str, text: String) -> Objection {
+    Objection { name: format!("login {user}"), harm: Some(Harm::LOGINS), text }
+}
+
+/// Returns the objection that the standby may refuse a login.
+pub(crate) fn doubt(user: &str, text: String) -> Objection {
+    Objection { harm: None, ..refusal(user, text) }
+}
+
+/// Each client with the day on which it was last seen.
+type Memory = Vec<(Client, i64)>;
+
+fn merge(memory: &Memory, present: Vec<Client>, today: i64) -> Memory {
+    let recent = memory.iter().filter(|(_, day)| today - day <= MAX_IDLE_DAYS);
+    let mut by_key: BTreeMap<Client, (Client, i64)> = recent.map(|entry| (entry.0.key(), entry.clone())).collect();
+    for client in present {
+        let entry = by_key.entry(client.key()).or_insert((client.clone(), today));
+        if entry.1 != today {
+            *entry = (client, today);
+        }
+    }
+    let mut merged: Memory = by_key.into_values().collect();
+    merged.sort_by_key(|(_, day)| -day);
+    merged.truncate(MAX_CLIENTS);
+    merged
+}
+
+fn update_file(file: &Path, present: Vec<Client>, today: i64) -> Memory {
+    let stored: Memory = std::fs::read(file).ok().and_then(|own| serde_json::from_slice(&own).ok()).unwrap_or_default();
+    let merged = merge(&stored, present, today);
+    // `readiness --local` may run as root, whose files the daemon could not replace.
+    let owner = file.ancestors().skip(1).find_map(|folder| folder.metadata().ok()).map(|folder| folder.uid());
+    if merged != stored && owner == Some(rustix::process::geteuid().as_raw()) {
+        let written = (file.parent().map_or(Ok(()), std::fs::create_dir_all))
+            .and_then(|()| private_file::replace(file, &serde_json::to_vec(&merged)?));
+        if let Err(error) = written {
+            tracing::debug!(file = %file.display(), %error, "the clients of a database are not remembered");
+        }
+    }
+    merged
+}
+
+/// Adds the `present` clients of a server to those that were seen before, and returns them all.
+pub(crate) async fn remember(
+    clients: &Clients,
+    server: &SecretText,
+    present: Vec<Client>,
+    deadline: Instant,
+) -> Vec<Client> {
+    let today = jiff::Timestamp::now().as_second() / 86_400;
+    let mut memory = merge(&Memory::new(), present.clone(), today);
+    if let Some(directory) = &clients.home().capacity {
+        let file = directory.join(format!("{}.clients", hex::sha256_prefix(server.to_string(), 12)));
+        memory = run_blocking(deadline, move || update_file(&file, present, today)).await.unwrap_or(memory);
+    }
+    memory.into_iter().map(|(client, _)| client).collect()
+}
+
+/// The addresses that a login rule admits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Network {
+    pub(crate) address: IpAddr,
+    pub(crate) bits: u32,
+}
+
+impl Network {
+    pub(crate) fn with_mask(address: IpAddr, mask: IpAddr) -> Self {
+        Self { address, bits: left_aligned(mask).leading_ones() }
+    }
+
+    /// Returns the usual subnet of an address.
+    fn around(address: IpAddr) -> Self {
+        match address {
+            IpAddr::V4(own) => Self { address: IpAddr::V4((own.to_bits() & !0xff).into()), bits: 24 },
+            IpAddr::V6(own) => Self { address: IpAddr::V6((own.to_bits() >> 64 << 64).into()), bits: 64 },
+        }
+    }
+
+    pub(crate) fn contains(self, address: IpAddr) -> bool {
+        self.address.is_ipv4() == address.is_ipv4() && shared_bits(self.address, address) >= self.bits
+    }
+}
+
+fn left_aligned(address: IpAddr) -> u128 {
+    match address {
+        IpAddr::V4(own) => u128::from(own.to_bits()) << 96,
+        IpAddr::V6(own) => own.to_bits(),
+    }
+}
+
+fn shared_bits(one: IpAddr, other: IpAddr) -> u32 {
+    if one.is_ipv4() == other.is_ipv4() { (left_aligned(one) ^ left_aligned(other)).leading_zeros() } else { 0 }
+}
+
+/// One server's address, and the networks that its login rules name.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Site {
+    pub(crate) address: Option<IpAddr>,
+    pub(crate) networks: Vec<Network>,
+}
+
+/// Whether the standby has a rule for a client, from where that will run.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Admission<Rule> {
+    By(Rule),
+    /// Only from its present address, which seems to lie in the primary's region.
+    OnlyFromLostNetwork,
+    Refused,
+}
+
+/// Asks `rule_for` about each address that the client may have after the loss of the primary's region.
+///
+/// Nothing says in which region an address lies. One that shares more leading bits with the primary than with the standby
+/// is taken to be lost with it. Its successor has an address that nobody knows yet, so any network counts that is nearer
+/// to the standby, or that only the standby's rules name: each region may list its own subnets.
+pub(crate) fn admission<Rule>(
+    origin: &Origin,
+    (primary, standby): (&Site, &Site),
+    rule_for: impl Fn(&Origin) -> Option<Rule>,
+) -> Admission<Rule> {
+    let (Origin::Address(address), false) = (origin, origin.is_local()) else {
+        return rule_for(origin).map_or(Admission::Refused, Admission::By);
+    };
+    let is_nearer = |address: IpAddr, site: &Site, other: &Site| {
+        site.address
+            .zip(other.address)
+            .is_some_and(|(own, other)| shared_bits(address, own) > shared_bits(address, other))
+    };
+    let is_lost = is_nearer(*address, primary, standby);
+    let is_successor = |network: &&Network| {
+        let is_own = !primary.networks.contains(network)
+            && !network.contains(*address)
+            && !primary.address.is_some_and(|own| network.contains(own));
+        !network.address.is_loopback() && (is_own || (is_lost && is_nearer(network.address, standby, primary)))
+    };
+    let mut candidates = Vec::from_iter(if is_lost { standby.address } else { Some(*address) });
+    candidates.extend(standby.networks.iter().filter(is_successor).map(|network| network.address));
+    match candidates.into_iter().find_map(|candidate| rule_for(&Origin::Address(candidate))) {
+        Some(rule) => Admission::By(rule),
+        None if rule_for(origin).is_some() => Admission::OnlyFromLostNetwork,
+        None => Admission::Refused,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn client(user: &str, address: &str) -> Client {
+        let origin = Origin::Address(address.parse().unwrap());
+        Client { user: user.into(), database: String::new(), origin, uses_tls: false }
+    }
+
+    #[test]
+    fn memory_is_bounded_and_outlasts_a_restart() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("capacity/server.clients");
+        let pods = (1..200).map(|host| client("web", &format!("10.1.1.{host}")));
+        assert_eq!(update_file(&file, pods.chain([client("job", "10.1.1.9")]).collect(), 0).len(), 2);
+        assert_eq!(update_file(&file, vec![client("web", "10.1.1.7")], 8).len(), 2);
+        assert_eq!(update_file(&file, Vec::new(), 9), [(client("web", "10.1.1.7"), 8)]);
+        let many = (0..1000).map(|number| client(&format!("user{number}"), "10.1.1.1"));
+        assert_eq!(update_file(&file, many.collect(), 9).len(), MAX_CLIENTS);
+    }
+
+    #[test]
+    fn client_beside_the_primary_needs_a_rule_for_the_other_region() {
+        let network = |text: &str| {
+            let (address, bits) = text.split_once('/').unwrap();
+            Network { address: address.parse().unwrap(), bits: bits.parse().unwrap() }
+        };
+        let site = |address: &str, rule| Site { address: address.parse().ok(), networks: vec![network(rule)] };
+        for (from, own, other, expected) in [
+            ("10.1.1.7", "10.0.0.0/8", "10.0.0.0/8", Admission::By(())),
+            ("10.1.1.7", "10.1.1.0/24", "10.2.7.0/24", Admission::By(())),
+            ("10.1.1.7", "10.1.1.0/24", "172.16.0.0/16", Admission::By(())),
+            ("10.1.1.7", "10.1.1.0/24", "10.1.1.0/24", Admission::OnlyFromLostNetwork),
+            ("10.1.1.7", "10.1.1.0/24", "10.1.0.0/16", Admission::OnlyFromLostNetwork),
+            ("10.1.1.7", "10.1.1.0/24", "127.0.0.1/32", Admission::Refused),
+            ("192.0.2.7", "192.0.2.0/24", "192.0.2.0/24", Admission::By(())),
+        ] {
+            let rule_for =
+                |origin: &Origin| matches!(origin, Origin::Address(at) if network(other).contains(*at)).then_some(());
+            let sites = (&site("10.1.5.1", own), &site("10.2.5.1", other));
+            assert_eq!(admission(&client("web", from).origin, sites, rule_for), expected, "{from}, {own}, {other}");
+        }
+    }
+}
