@@ -174,8 +174,8 @@ impl ActionUnderTest {
         self.call("compensate", self.action.compensate(&self.fresh_context(), before)).await
     }
 
-    /// Returns the concatenated reasons of the `not_ready` readiness findings.
-    pub async fn not_ready_reasons(&self) -> String {
+    /// Returns the findings of the readiness check.
+    pub async fn findings(&self) -> Vec<kernel::model::Finding> {
         let limits = ReadyLimits {
             certificate_left: Duration::ZERO,
             backup_age: Duration::from_secs(86_400),
@@ -186,7 +186,12 @@ impl ActionUnderTest {
             subject: String::new(),
             limits,
         };
-        let findings = self.call("ready", self.action.ready(&ready_context)).await;
+        self.call("ready", self.action.ready(&ready_context)).await
+    }
+
+    /// Returns the concatenated reasons of the `not_ready` readiness findings.
+    pub async fn not_ready_reasons(&self) -> String {
+        let findings = self.findings().await;
         findings
             .iter()
             .filter(|finding| finding.verdict.name() == "not_ready")

@@ -120,7 +120,10 @@ async fn readiness_names_what_clients_would_miss_on_the_standby() -> Result<()> 
     fs::write(&rules, fs::read_to_string(&rules)? + "\nhost all +workers 10.0.0.0/8 scram-sha-256\n")?;
     eventually(WAIT_TIMEOUT, "both differences", async || {
         let reasons = fixture.rejoin(false).not_ready_reasons().await;
-        ensure!(reasons.contains("login invoicer is admitted, and refused there"), "{reasons}");
+        // Nobody has logged in with that role.
+        let findings = fixture.rejoin(false).findings().await;
+        let mut doubts = findings.iter().filter_map(|finding| finding.measured.get("not proved"));
+        ensure!(doubts.any(|doubt| doubt.contains("lacks the rule that lets invoicer in")), "{findings:?}");
         ensure!(reasons.contains("the time zone is UTC+01/+02, and UTC+00/+00 there"), "{reasons}");
         Ok(())
     })
