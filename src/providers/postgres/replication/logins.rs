@@ -25,12 +25,15 @@ const ROLES: &str = "SELECT rolname AS name, rolpassword IS NOT NULL AND coalesc
     NOT rolsuper AND pg_has_role(oid, 'pg_monitor', 'MEMBER') AS is_monitor \
     FROM pg_authid WHERE rolcanlogin AND rolconnlimit <> 0";
 /// The rules in their order, with groups and patterns replaced by the names that they match. The options may hold a
-/// password, so only their digest is read.
+/// password, so only their digest is read. A superuser has every role for `pg_has_role`, and not for a rule, so the
+/// search starts at the groups that a login was granted.
 const RULES: &str = "SELECT type AS kind, address, netmask, auth_method AS method, \
     encode(sha256(convert_to(concat(options), 'UTF8')), 'hex') AS options, \
     user_name || ARRAY(SELECT rolname::text FROM pg_roles AS login, unnest(user_name) AS who WHERE rolcanlogin \
         AND CASE left(who, 1) WHEN '/' THEN rolname ~ substr(who, 2) \
-        WHEN '+' THEN pg_has_role(login.oid, to_regrole(quote_ident(substr(who, 2))), 'MEMBER') ELSE false END) AS users, \
+        WHEN '+' THEN EXISTS (SELECT FROM pg_auth_members WHERE member = login.oid \
+            AND pg_has_role(roleid, to_regrole(quote_ident(substr(who, 2))), 'MEMBER')) OR rolname = substr(who, 2) \
+        ELSE false END) AS users, \
     database || ARRAY(SELECT datname::text FROM pg_database, unnest(database) AS what \
         WHERE CASE left(what, 1) WHEN '/' THEN datname ~ substr(what, 2) ELSE false END) AS databases \
     FROM pg_hba_file_rules WHERE error IS NULL AND database <> '{replication}'";

@@ -115,7 +115,7 @@ async fn readiness_names_what_a_move_would_break_beside_the_service() -> Result<
 async fn readiness_names_what_clients_would_miss_on_the_standby() -> Result<()> {
     let fixture = Fixture::with_settings("", &[("timezone", "Europe/Paris")], &[("timezone", "UTC")]).await?;
     let east = &fixture.east.server;
-    east.sql("CREATE ROLE workers; CREATE ROLE invoicer LOGIN IN ROLE workers").await?;
+    east.sql("CREATE ROLE workers; CREATE ROLE invoicer LOGIN PASSWORD 'b1lls' IN ROLE workers").await?;
     let rules = east.value("SHOW hba_file").await?;
     fs::write(&rules, fs::read_to_string(&rules)? + "\nhost all +workers 10.0.0.0/8 scram-sha-256\n")?;
     eventually(WAIT_TIMEOUT, "both differences", async || {
@@ -123,7 +123,8 @@ async fn readiness_names_what_clients_would_miss_on_the_standby() -> Result<()> 
         // Nobody has logged in with that role.
         let findings = fixture.rejoin(false).findings().await;
         let mut doubts = findings.iter().filter_map(|finding| finding.measured.get("not proved"));
-        ensure!(doubts.any(|doubt| doubt.contains("lacks the rule that lets invoicer in")), "{findings:?}");
+        ensure!(doubts.next().is_some_and(|doubt| doubt.contains("the rule that lets invoicer in")), "{findings:?}");
+        ensure!(doubts.all(|doubt| !doubt.contains("lets postgres in")), "{findings:?}");
         ensure!(reasons.contains("the time zone is UTC+01/+02, and UTC+00/+00 there"), "{reasons}");
         Ok(())
     })
