@@ -35,11 +35,33 @@ pub(super) enum Standing {
 #[derive(Default)]
 pub(super) struct Admission {
     /// True if the last key that was read kept this daemon out. It must not then be the first to claim an etcd that has
-    /// lost its data, or it would keep out the cluster that comes to restore it.
-    was_refused: bool,
+    /// lost its data, or it would keep out the cluster that comes to restore it. So this outlasts a restart too, in a file
+    /// that names the store. It is `None` until that file has been read.
+    was_refused: Option<bool>,
+}
+
+fn refusal_file(shared: &Shared) -> std::path::PathBuf {
+    shared.awaited_path.with_extension("refused")
 }
 
 impl Admission {
+    fn was_refused(&mut self, shared: &Shared) -> bool {
+        let read = || std::fs::read_to_string(refusal_file(shared)).is_ok_and(|store| store == shared.display_url);
+        *self.was_refused.get_or_insert_with(read)
+    }
+
+    fn set_refused(&mut self, shared: &Shared, is_refused: bool) {
+        if self.was_refused(shared) == is_refused {
+            return;
+        }
+        self.was_refused = Some(is_refused);
+        let file = refusal_file(shared);
+        let stored = if is_refused { std::fs::write(&file, &shared.display_url) } else { std::fs::remove_file(&file) };
+        if let Err(error) = stored {
+            tracing::warn!("cannot update {}: {error}", file.display());
+        }
+    }
+
     pub(super) async fn check(&mut self, shared: &Shared, snapshot: &ClusterSnapshot) -> Result<Standing, EtcdError> {
         let (name, list) = (&shared.local_member.name, lock(&shared.member_list).clone());
         let applicant = Applicant { name, list: &list, has_records: lock(&shared.tail).0.seq > 0 };
@@ -47,10 +69,11 @@ impl Admission {
         let live: Vec<&VantageId> = snapshot.members.iter().map(|member| &member.name).collect();
         let is_admitted = match &record {
             Some(record) => {
-                self.was_refused = !record.admits(&applicant);
-                !self.was_refused
+                let is_admitted = record.admits(&applicant);
+                self.set_refused(shared, !is_admitted);
+                is_admitted
             }
-            None => !self.was_refused && applicant.may_found(snapshot.leader_name().as_ref(), &live),
+            None => !self.was_refused(shared) && applicant.may_found(snapshot.leader_name().as_ref(), &live),
         };
         if !is_admitted {
             let members = match &record {

@@ -63,8 +63,12 @@ impl ClusterRecord {
         }
         let mut record = self.clone();
         record.lists.insert(name.clone(), list.clone());
-        let removed: Vec<VantageId> =
-            record.lists.keys().filter(|other| *other != name && record.is_removed(other)).cloned().collect();
+        let removed: Vec<VantageId> = record
+            .lists
+            .keys()
+            .filter(|other| *other != name && (record.is_removed(other) || record.is_outvoted(other, name)))
+            .cloned()
+            .collect();
         record.lists.retain(|member, _| !removed.contains(member));
         Some(record)
     }
@@ -74,6 +78,15 @@ impl ClusterRecord {
         let is_listed = self.lists.iter().any(|(owner, list)| owner != name && list.urls.contains_key(name));
         let mut fellows = self.lists.get(name).into_iter().flat_map(|list| list.urls.keys());
         !is_listed && fellows.all(|fellow| self.lists.contains_key(fellow))
+    }
+
+    /// True if a member was removed together with others, which still list each other. A majority of its fellows must list
+    /// only each other, so that no wrong file of a few expels the rest.
+    fn is_outvoted(&self, name: &VantageId, by: &VantageId) -> bool {
+        let (Some(own), Some(rest)) = (self.lists.get(name), self.lists.get(by)) else { return false };
+        let agrees = |member| self.lists.get(member).is_some_and(|list| list.urls.keys().eq(rest.urls.keys()));
+        let fellows = own.urls.keys().filter(|fellow| rest.urls.contains_key(*fellow)).count();
+        !rest.urls.contains_key(name) && rest.urls.keys().all(agrees) && fellows * 2 > own.urls.len()
     }
 
     /// Returns each member as `NAME at URL`.
@@ -142,6 +155,11 @@ mod tests {
         assert_eq!(members(&[&RUNNING[..], &[("a", "abd")]].concat()), "abcd");
         assert_eq!(members(&[&RUNNING[..], &[("a", "abd"), ("b", "abd")]].concat()), "abd");
         assert_eq!(members(&[&RUNNING[..], &[("a", "ab"), ("b", "ab"), ("a", "abc")]].concat()), "abc");
+
+        let five = ["a", "b", "c", "d", "e"].map(|name| (name, "abcde"));
+        assert_eq!(members(&[&five[..], &RUNNING[..2]].concat()), "abcd");
+        assert_eq!(members(&[&five[..], &RUNNING[..]].concat()), "abc");
+        assert_eq!(members(&[&five[..], &[("a", "ab"), ("b", "ab")]].concat()), "abcd");
     }
 
     #[test]
