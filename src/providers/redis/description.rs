@@ -9,10 +9,12 @@ use redis::{Value, cmd};
 use super::client::{connect, query};
 use super::logins;
 use super::replication::{Role, fetch_role};
+use super::reprotect::min_replicas;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::config::SecretText;
 use crate::sdk::readiness::description::{Comparison, Description, Difference, Harm, Impact, Property, harms};
 use crate::sdk::readiness::logins::remember;
+use crate::sdk::readiness::{HIDDEN_SETTINGS, acceptable_finding};
 use model::{Aspect, Finding};
 
 /// How the name of a module begins among the settings.
@@ -102,11 +104,18 @@ pub(super) async fn compare(
     };
     let seen = remember(clients, master, logins::fetch_clients(&mut own, deadline).await, deadline).await;
     let refusals = logins::objections(&mut own, &mut other, &seen, deadline).await;
+    let lost_minimum = min_replicas::only_on_replica(&mut own, &mut other, deadline).await.unwrap_or_default();
     let (own, other) = tokio::join!(describe(&mut own, deadline), describe(&mut other, deadline));
     // Only findings about permissions count whatever the roles are.
     let comparison = Comparison { subject, aspect: Aspect::Permitted, impact_of };
     let mut findings = comparison.findings_of("the users, which take `+acl|list +client|list`,", refusals);
     findings.extend(comparison.findings(Ok(own), Ok(other)));
+    findings.extend(lost_minimum.map(|required| {
+        let problem = format!(
+            "its min-replicas-to-write is 0, and {required} on its replica. A promotion may have left it so: set it again"
+        );
+        acceptable_finding(format!("{subject} ({HIDDEN_SETTINGS})"), Aspect::Permitted, HIDDEN_SETTINGS, problem)
+    }));
     findings
 }
 

@@ -32,6 +32,20 @@ fn recorded(lag: u64) -> Option<u64> {
     Some(lag.checked_sub(SUSPENDED)? / PER_REPLICA).filter(|required| (1..=MAX_REPLICAS).contains(required))
 }
 
+/// Returns the number that a replica has, if its master has none and we have not suspended that. Our record is lost when
+/// the owner sets `min-replicas-max-lag` meanwhile.
+pub(crate) async fn only_on_replica(
+    master: &mut MultiplexedConnection,
+    replica: &mut MultiplexedConnection,
+    deadline: Instant,
+) -> Result<Option<u64>, Failure> {
+    let required = read(replica, MinReplicas, deadline).await? % BLOCK;
+    let is_off = required > 0
+        && read(master, MinReplicas, deadline).await? == 0
+        && recorded(read(master, MaxLag, deadline).await?).is_none();
+    Ok(is_off.then_some(required))
+}
+
 /// Returns the configured number, if it is more than the server's replicas and than those that are `expected` soon.
 pub(crate) async fn unmet(
     server: &mut MultiplexedConnection,
@@ -86,7 +100,7 @@ pub(crate) async fn suspension(master: &mut MultiplexedConnection, deadline: Ins
     })
 }
 
-/// Restores the setting if it is suspended. A fence stays, and so does a number that a person has set since.
+/// Restores the setting if it is suspended. A fence stays, and so does a number other than 0 that a person has set since.
 pub(crate) async fn restore(
     context: &ActionContext,
     server: &mut MultiplexedConnection,

@@ -263,6 +263,16 @@ async fn fence_leaves_the_owners_settings_whether_we_lift_it_or_the_manual_does(
     fence.run().await?;
     action("redis.promote", json!({ "url": master.url() })).run().await?;
     assert_eq!(settings().await?, owners);
+
+    fence.run().await?;
+    let fenced = settings().await?;
+    assert_eq!((&*fenced["min-replicas-to-write"], &*fenced["repl-diskless-sync-delay"]), ("2000002", "1000000005"));
+    for words in ["min-replicas-max-lag 0", "repl-diskless-sync no"] {
+        assert!(manual.contains(&format!("also set `{words}`")));
+        master.call::<()>(&[&["CONFIG", "SET"], &words.split(' ').collect::<Vec<_>>()[..]].concat()).await?;
+    }
+    master.call::<()>(&["CONFIG", "SET", "min-replicas-to-write", "2", "repl-diskless-sync-delay", "5"]).await?;
+    assert_eq!(settings().await?, owners);
     Ok(())
 }
 
