@@ -42,8 +42,10 @@ impl Sql {
         // Cap the timeout at the phase's remaining time, or an abandoned statement would keep running on the server.
         let statement_ms = self.params.statement_timeout.get().min(context.remaining()).as_millis().max(1);
         let lock_ms = self.params.lock_timeout.get().as_millis().max(1);
+        // Values are joined into a statement by the standard's rules. By the old ones, a backslash would change them.
         let begin = format!(
-            "BEGIN {mode}; SET LOCAL statement_timeout = '{statement_ms}ms'; SET LOCAL lock_timeout = '{lock_ms}ms'"
+            "BEGIN {mode}; SET LOCAL statement_timeout = '{statement_ms}ms'; SET LOCAL lock_timeout = '{lock_ms}ms'; \
+             SET LOCAL standard_conforming_strings = on"
         );
         session.query(&begin, deadline).await?;
         Ok(session)

@@ -202,6 +202,7 @@ async fn standby_is_probed_and_promoted_whatever_its_clients_get() -> Result<()>
         ("search_path", "public, pg_catalog"),
         ("extra_float_digits", "-15"),
         ("exit_on_error", "on"),
+        ("standard_conforming_strings", "off"),
     ];
     let primary = Postgres::primary(PgOptions::default()).await?;
     primary.sql("CREATE FUNCTION public.pg_is_in_recovery() RETURNS bool LANGUAGE sql AS 'SELECT false'").await?;
@@ -217,11 +218,11 @@ async fn standby_is_probed_and_promoted_whatever_its_clients_get() -> Result<()>
 
     let action = |kind, params| ActionUnderTest::new(kind, params, &Arc::new(clients()));
     action("postgres.promote", json!({ "url": standby.url(), "synchronous_standby_names": "" })).run().await?;
-    let record = "CREATE TABLE seen AS SELECT current_setting('transaction_isolation') AS isolation";
+    let record = r"CREATE TABLE seen AS SELECT current_setting('transaction_isolation') || '\n' AS isolation";
     expect_accepted(
         action("postgres.sql", json!({ "url": standby.url(), "statement": record, "read_only": false })).apply().await,
     )?;
-    assert_eq!(query(&standby.url(), "TABLE seen").await?, [[Some("serializable".to_owned())]]);
+    assert_eq!(query(&standby.url(), "TABLE seen").await?, [[Some(r"serializable\n".to_owned())]]);
     Ok(())
 }
 
