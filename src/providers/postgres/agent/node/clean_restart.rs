@@ -75,17 +75,16 @@ impl CleanRestart {
             *stop = None;
             return;
         }
-        if stop.as_ref().is_some_and(|stop| !stop.sources.have_changed()) {
+        // The monitor may record the primary only after its stop has begun.
+        let primary = lock(&self.primary).take().filter(|primary| primary.at.elapsed() < MAX_AGE);
+        if primary.is_none() && stop.as_ref().is_some_and(|stop| !stop.sources.have_changed()) {
             return;
         }
-        let primary = lock(&self.primary).take().filter(|primary| primary.at.elapsed() < MAX_AGE);
         let was_primary = primary.is_some();
         // A server that was killed has left its PID file, and runs recovery anyway.
         let is_shutdown = is_stopping(server) || !server.file("postmaster.pid").exists();
-        let can_be_held = match stop.take() {
-            Some(earlier) => earlier.can_be_held,
-            None => primary.filter(|primary| is_shutdown && primary.can_be_confirmed),
-        };
+        let earlier = stop.take().and_then(|earlier| earlier.can_be_held);
+        let can_be_held = primary.filter(|primary| is_shutdown && primary.can_be_confirmed).or(earlier);
         let current = state.get();
         let is_own_stop = current.fence.is_some() || current.is_resuming || current.is_rejoining();
         // Taken first, so that no edit of the owner's is missed. Ours only cause one more look.

@@ -155,7 +155,7 @@ impl<'a> Monitor<'a> {
             // Its role was confirmed, or it had read its settings before they changed.
             ServerState::Primary { read_only: false } if state.fence.is_none() => {
                 self.server.lift_read_only(self.epoch()).await?;
-                self.server.guard()?;
+                self.guard_again(session).await?;
             }
             ServerState::Primary { .. } if state.fence == Some(FenceState::Superseded) => {
                 self.server.restart_held().await?;
@@ -168,6 +168,14 @@ impl<'a> Monitor<'a> {
             _ => {}
         }
         self.end_hold(session).await
+    }
+
+    /// Puts the start guard back in place of a hold. The server may be restarted again before the next check.
+    async fn guard_again(&self, session: &Session) -> Result<(), Failure> {
+        let names = StandbyNames::fetch(session, Instant::now() + QUERY_TIMEOUT).await?;
+        self.server.guard()?;
+        self.restart.record_primary(&names, true);
+        Ok(())
     }
 
     async fn end_hold(&self, session: &Session) -> Result<(), Failure> {
@@ -349,7 +357,7 @@ impl<'a> Monitor<'a> {
         tracing::info!("no peer has taken over: the server accepts writes again");
         self.last_peer_contact = Instant::now();
         if is_held_by_settings {
-            self.server.guard()?;
+            self.guard_again(session).await?;
         }
         if fence.is_some() || is_held_by_settings {
             self.server.lift_read_only(self.epoch()).await?;
