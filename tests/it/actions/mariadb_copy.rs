@@ -115,17 +115,30 @@ async fn wait_for_reader(primary: &Mysql) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mariadb_copy_notices_swapped_tables() -> Result<()> {
+    swap_during_copy("", "RENAME TABLE prices TO spare, prices_next TO prices, spare TO prices_next").await?;
+    swap_during_copy(
+        "PARTITION BY HASH (price) PARTITIONS 2",
+        "ALTER TABLE prices EXCHANGE PARTITION p0 WITH TABLE prices_next",
+    )
+    .await
+}
+
+/// The replica also insists on primary keys, which the table that stages the generated column needs too.
+async fn swap_during_copy(partitions: &str, swap: &str) -> Result<()> {
     let ([primary, mut replica], dir) = (pair_with_purged_log(Product::Mariadb).await?, scratch_dir("stranded")?);
-    primary.sql("USE shop; CREATE TABLE orders AS SELECT seq, REPEAT('x', 1000) AS body FROM seq_1_to_40000").await?;
-    primary
-        .sql("USE shop; CREATE TABLE prices AS SELECT 10 AS price; CREATE TABLE prices_next AS SELECT 12 AS price")
-        .await?;
+    let create = format!(
+        "USE shop; CREATE TABLE orders (seq INT PRIMARY KEY) AS SELECT seq, REPEAT('x', 1000) AS body FROM seq_1_to_40000; \
+         CREATE TABLE prices (price INT PRIMARY KEY) {partitions}; CREATE TABLE prices_next (price INT PRIMARY KEY); \
+         CREATE TABLE visits (id INT PRIMARY KEY, seen TIMESTAMP, day DATE AS (DATE(seen)) STORED); \
+         INSERT INTO prices VALUES (10); INSERT INTO prices_next VALUES (12); INSERT INTO visits (id, seen) VALUES (1, NOW())"
+    );
+    primary.sql(&create).await?;
+    replica.sql("SET GLOBAL innodb_force_primary_key = ON").await?;
     let rejoin = action("rejoin", json!({ "url": replica.url(), "source": primary.url(), "save_to": dir.path() }));
     let swap = async {
         wait_for_reader(&primary).await?;
         replica.signal(Signal::STOP)?;
-        let swapped =
-            primary.sql("USE shop; RENAME TABLE prices TO spare, prices_next TO prices, spare TO prices_next").await;
+        let swapped = primary.sql(&format!("USE shop; {swap}")).await;
         replica.signal(Signal::CONT)?;
         swapped
     };

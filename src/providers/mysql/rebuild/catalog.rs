@@ -107,3 +107,22 @@ impl Catalog {
         Some(format!("the {} {}", missing.kind, missing.name))
     }
 }
+
+/// The InnoDB ID of each partition, by a name such as `shop/prices#P#p0`.
+///
+/// `EXCHANGE PARTITION` swaps the rows of a partition and a table, and changes the definition of neither. A snapshot then
+/// reads each under its new name, and the replica swaps them again (`mariadb_copy_notices_swapped_tables`).
+pub(super) struct Partitions(BTreeMap<String, u64>);
+
+impl Partitions {
+    pub(super) async fn read(server: &mut Conn) -> io::Result<Self> {
+        let sql = "SELECT NAME, TABLE_ID FROM information_schema.INNODB_SYS_TABLES WHERE NAME LIKE '%#P#%'";
+        Ok(Self(answer(server.query::<(String, u64), _>(sql)).await?.into_iter().collect()))
+    }
+
+    /// Names a table of which a partition has other rows under the same name.
+    pub(super) fn exchange_until(&self, later: &Self) -> Option<String> {
+        let (name, _) = self.0.iter().find(|(name, id)| later.0.get(*name).is_some_and(|later| later != *id))?;
+        Some(format!("the table {}", name.split('#').next()?.replace('/', ".")))
+    }
+}

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Value};
 
-use super::catalog::{Catalog, SYSTEM_SCHEMAS};
+use super::catalog::{Catalog, Partitions, SYSTEM_SCHEMAS};
 use super::digest::Digest;
 use super::exchange::{MAX_RUN_TIME, MAX_SILENCE, answer, connect_reader, unless_silent};
 use super::manifest::CopiedTable;
@@ -54,6 +54,7 @@ pub(super) struct Snapshot {
     pub(super) position: Gtids,
     /// The objects from just before the snapshot.
     pub(super) catalog: Catalog,
+    partitions: Partitions,
     /// The source's global `time_zone`.
     default_zone: String,
     tables: Vec<Table>,
@@ -68,9 +69,10 @@ impl Snapshot {
         let default_zone = zone.map_err(io::Error::other)?.pop().unwrap_or_default().first().to_owned();
         let mut reader = connect_reader(session).await?;
         let catalog = Catalog::read_settled(&mut reader).await?;
+        let partitions = Partitions::read(&mut reader).await?;
         answer(reader.query_drop(BEGIN)).await?;
         let position = read_position(&mut reader).await?;
-        Ok(Self { reader, watcher, position, catalog, default_zone, tables: Vec::new() })
+        Ok(Self { reader, watcher, position, catalog, partitions, default_zone, tables: Vec::new() })
     }
 
     /// Lists the tables, and returns the result of `reading` unless the schema has changed by then.
@@ -120,6 +122,9 @@ impl Snapshot {
             result = read => result?,
             result = watch => result?,
         };
+        if let Some(table) = self.partitions.exchange_until(&Partitions::read(&mut self.reader).await?) {
+            return Err(changed(&table));
+        }
         let tables = std::mem::take(&mut self.tables).into_iter().zip(written);
         Ok(tables.map(|(table, (digest, bytes))| CopiedTable { table, digest, bytes }).collect())
     }

@@ -62,8 +62,10 @@ impl Staging {
                     .push(format!("ADD {} {} AS ({}) VIRTUAL", column.name, generated.sql_type, generated.expression));
             }
         }
+        // With `innodb_force_primary_key`, it needs a key.
         let create = format!(
-            "CREATE TEMPORARY TABLE {name} SELECT {} FROM {real} LIMIT 0;\nALTER TABLE {name} {};\n",
+            "CREATE TEMPORARY TABLE {name} (failoverd_row BIGINT AUTO_INCREMENT PRIMARY KEY) \
+             SELECT {} FROM {real} LIMIT 0;\nALTER TABLE {name} {};\n",
             selected.join(", "),
             computed.join(", ")
         );
