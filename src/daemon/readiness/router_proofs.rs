@@ -1,4 +1,4 @@
-//! Proves the routers outside AWS by a conditional write that changes nothing.
+//! Proves the routers outside AWS by a write that changes nothing.
 //!
 //! A name server answers queries whether or not the key may update its zone, and it has no simulator. So the leader
 //! writes the record back as it is: at the start, after a reload, on request and daily.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures::future::BoxFuture;
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -12,6 +13,7 @@ use super::CloudflareDns;
 use super::settings::{DEFAULT_API_URL, MIN_ENTERPRISE_TTL, is_valid_ttl, ttl_problem};
 use crate::dns::{RouteRecordType, sentinel};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::action::router::Rewrite;
 use crate::sdk::clients::reader::{Batching, CALL_TIMEOUT};
 use crate::sdk::clients::{Clients, Failure, FailureKind, LimitedApi, Redactor};
 use crate::sdk::net::dns;
@@ -343,6 +345,21 @@ impl ReadTraffic for SetRecord {
         let targets: Vec<String> = records.into_iter().map(|record| record.content).collect();
         let is_routed = points_to(&targets, std::slice::from_ref(&self.content), deadline).await?;
         Ok(Traffic { is_routed, epoch: Some(epoch), targets, ttl })
+    }
+}
+
+impl Rewrite for SetRecord {
+    /// The API has no conditional write. So this edit has only the fields that each edit requires, with their present
+    /// values. It lacks the content, the proxy and the comment, so it could not undo a move if it came late.
+    /// <https://developers.cloudflare.com/api/resources/dns/subresources/records/methods/edit/>
+    fn rewrite<'a>(&'a self, context: &'a ActionContext) -> BoxFuture<'a, ActionResult<Applied>> {
+        Box::pin(async move {
+            let deadline = call_deadline(context, WRITE_TIMEOUT);
+            let Some(record) = self.fetch_unless_fenced(context, deadline).await? else {
+                return Err(Failure::retryable(format!("{} to try an edit on", self.describe(None))).into());
+            };
+            self.update(context, &record, json!({ "type": record.record_type, "ttl": record.ttl }), deadline).await
+        })
     }
 }
 

@@ -30,7 +30,7 @@ impl Router for CloudflareDns {
         Ok(SetRecord::new(self.clone(), Arc::clone(&context.clients.apis))?.into_probe(context))
     }
 
-    fn build_rewrite(&self, _: &Arc<Clients>) -> Result<Option<Box<dyn Rewrite>>, ParameterError> {
-        Ok(None)
+    fn build_rewrite(&self, clients: &Arc<Clients>) -> Result<Option<Box<dyn Rewrite>>, ParameterError> {
+        Ok(Some(Box::new(SetRecord::new(self.clone(), Arc::clone(clients))?)))
     }
 }

@@ -21,7 +21,7 @@ use super::{
 use fleet::merged;
 use fleet::serve_at_url;
 
-const ZONE_ID: &str = "023e105f4ecef8ad9ca31a8372d0c353";
+pub const ZONE_ID: &str = "023e105f4ecef8ad9ca31a8372d0c353";
 const RECORD_NAME: &str = "api.example.com";
 
 /// The fault that is injected into subsequent changes.
@@ -183,6 +183,16 @@ impl MockCloudflare {
 
     fn set_fault(&self, fault: Fault) {
         self.zone.lock().expect("not poisoned").fault = fault;
+    }
+
+    /// Returns the file that holds the token.
+    pub fn token_file(&self) -> &Value {
+        &self.token["file"]
+    }
+
+    /// From now on, the token may only read.
+    pub fn forbid_changes(&self) {
+        self.set_fault(Fault::Reject(403, 10_000));
     }
 
     /// Returns the current records.

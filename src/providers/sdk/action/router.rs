@@ -32,7 +32,7 @@ pub trait Router {
     /// Fails if the parameters contradict each other, or if this build lacks the provider.
     fn build_probe(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ParameterError>;
 
-    /// Builds the write that proves the router; `None` if it has no conditional write.
+    /// Builds the write that proves the router; `None` if each of its writes could undo a move by coming late.
     ///
     /// # Errors
     /// Fails if the parameters contradict each other.
@@ -42,7 +42,8 @@ pub trait Router {
 /// A write that changes no routing, and needs no permission but that of the step.
 #[doc(hidden)]
 pub trait Rewrite: Send + Sync {
-    /// Writes back what it has just read, on the condition that nobody has changed it in between.
+    /// Writes back what it has just read, on the condition that nobody has changed it in between. Where the API
+    /// has no such condition, the write carries no value that routes.
     fn rewrite<'a>(&'a self, context: &'a ActionContext) -> BoxFuture<'a, ActionResult<Applied>>;
 }
 

@@ -6,7 +6,7 @@ use super::router::Rewrite;
 use crate::sdk::traits::{ActionContext, ActionResult, AnyAction, TryAction};
 use model::{Applied, Observed, Verified};
 
-/// Makes a write that changes no routing. For a router without a conditional write, a fresh read counts.
+/// Makes a write that changes no routing. For a router without such a write, a fresh read counts.
 pub(crate) struct RouterCheck {
     /// The action that will move the traffic. It is only observed.
     pub(crate) route: Box<dyn AnyAction>,
