@@ -13,12 +13,15 @@ REPLICAS = {}
 TARGETS = {}
 CONTROLS = {}
 DIALS = {}
+ENDPOINTS: dict[str, list] = {}
 
 
 def answer(call):
     """The answer of the double of this call, or None where moto answers it."""
     if call["action"] == "DescribeTargetHealth" and call["params"]["TargetGroupArn"] in TARGETS:
         return target_health(call)
+    if call["service"] == "route53-recovery-control-config":
+        return safety_rules(call)
     double = {"arc-zonal-shift": zonal_shift, "route53-recovery-cluster": routing_control, "globalaccelerator": dial}
     return double[call["service"]](call) if call["service"] in double else None
 
@@ -35,13 +38,31 @@ def routing_control(call):
     return as_json({"RoutingControlArn": arn, "RoutingControlState": CONTROLS.get(arn, "Off")} if arn else {})
 
 
+def safety_rules(call: dict) -> tuple:
+    """recovery-cluster/latest/api/controlpanel-controlpanelarn-safetyrules.html
+
+    A control named `gate` that has ever been set is the gate of all others. Its rule comes on a second page.
+    """
+    gates = [arn for arn in CONTROLS if arn.endswith("/gate")]
+    if not gates or "NextToken" not in call["params"]["query"]:
+        return as_json({"SafetyRules": [], **({"NextToken": "2"} if gates else {})})
+    rule = {
+        "Name": "gate", "SafetyRuleArn": gates[0].replace("routingcontrol", "safetyrule"), "GatingControls": gates,
+        "TargetControls": [arn for arn in CONTROLS if arn not in gates],
+        "RuleConfig": {"Type": "OR", "Threshold": 0, "Inverted": False},
+    }
+    return as_json({"SafetyRules": [{"GATING": rule}]})
+
+
 def dial(call):
-    """global-accelerator/latest/api/API_UpdateEndpointGroup.html. Every group exists, and starts at 100."""
+    """global-accelerator/latest/api/API_UpdateEndpointGroup.html. Every group exists, and starts empty, at 100."""
     if call["action"] == "DescribeAccelerator":
         return as_json({"Accelerator": {"Status": "DEPLOYED"}})
     arn = call["params"]["EndpointGroupArn"]
     DIALS[arn] = call["params"].get("TrafficDialPercentage", DIALS.get(arn, 100))
-    return as_json({"EndpointGroup": {"EndpointGroupArn": arn, "TrafficDialPercentage": DIALS[arn]}})
+    ENDPOINTS[arn] = call["params"].get("EndpointConfigurations", ENDPOINTS.get(arn, []))
+    group = {"EndpointGroupArn": arn, "TrafficDialPercentage": DIALS[arn], "EndpointDescriptions": ENDPOINTS[arn]}
+    return as_json({"EndpointGroup": group})
 
 
 def set_targets(group, states):

@@ -4,6 +4,8 @@ mod part;
 mod router;
 #[cfg(feature = "arc")]
 pub(crate) mod routing_control;
+#[cfg(feature = "arc")]
+mod safety_rules;
 mod settings;
 
 use std::sync::Arc;

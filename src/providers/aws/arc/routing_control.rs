@@ -1,6 +1,5 @@
 //! `arc.routing_control`.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -8,17 +7,18 @@ use aws_sdk_route53recoverycluster::Client;
 use aws_sdk_route53recoverycluster::types::{RoutingControlState, UpdateRoutingControlStateEntry};
 use serde_json::Value;
 
+use super::safety_rules::{self, States};
 use super::{ArcRoutingControl, ArcState, control_name};
 use crate::aws;
 use crate::aws::PHASE_TIMEOUT;
 use crate::aws::consistency::STALE_READ;
 use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::{Clients, Failure, FailureKind, LimitedApi};
-use crate::sdk::failure::WriteFailure;
+use crate::sdk::failure::{WriteFailure, one_line};
 use crate::sdk::probe::traffic::{ReadTraffic, Traffic};
 use crate::sdk::readiness::NOT_PROVED;
 use crate::sdk::traits::{Action, ActionContext, ActionResult, ParameterError, ReadyContext, TryAction};
-use model::{Applied, Finding, Observed, Verified};
+use model::{Applied, Aspect, Finding, Observed, Readiness, Verified};
 
 /// Timeout for one endpoint, so that an unreachable endpoint does not use up the time of the other four.
 const ENDPOINT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -38,8 +38,6 @@ struct Endpoint {
     index: usize,
     client: Client,
 }
-
-type States = BTreeMap<String, ArcState>;
 
 impl SetRoutingControls {
     /// Creates the action.
@@ -78,7 +76,10 @@ impl SetRoutingControls {
             let deadline = deadline.min(Instant::now() + ENDPOINT_TIMEOUT);
             let read = async {
                 let client = self.clients.aws(&endpoint.region, deadline).await?.routing_control(&endpoint.url);
-                Ok::<_, Failure>((self.fetch_states(&client, deadline).await?, Endpoint { index, client }))
+                Ok::<_, Failure>((
+                    self.fetch_states(&client, self.params.states.keys().collect(), deadline).await?,
+                    Endpoint { index, client },
+                ))
             };
             match read.await {
                 Ok(response) => {
@@ -103,9 +104,14 @@ impl SetRoutingControls {
         Err(Failure { reason: format!("no endpoint of the cluster answered; {}", failure.reason), ..failure })
     }
 
-    async fn fetch_states(&self, client: &Client, deadline: Instant) -> Result<States, Failure> {
+    async fn fetch_states(
+        &self,
+        client: &Client,
+        controls: Vec<&String>,
+        deadline: Instant,
+    ) -> Result<States, Failure> {
         let mut states = States::new();
-        for arn in self.params.states.keys() {
+        for arn in controls {
             let request = client.get_routing_control_state().routing_control_arn(arn);
             let (api, operation) = (LimitedApi::global("arc"), "arc GetRoutingControlState");
             let response = aws::read_shared(&self.clients, api, operation, arn, deadline, || request.send()).await?;
@@ -117,6 +123,30 @@ impl SetRoutingControls {
             states.insert(arn.clone(), state);
         }
         Ok(states)
+    }
+
+    /// Returns the name of a safety rule that would refuse the update now.
+    async fn find_closed_rule(&self, deadline: Instant) -> Result<Option<String>, Failure> {
+        let mut rules = Vec::new();
+        for panel in self.params.panels() {
+            rules.extend(safety_rules::fetch(&self.clients, panel, deadline).await?);
+        }
+        rules.retain(|rule| rule.applies_to(&self.params.states) && !self.params.overrides.contains(&rule.arn));
+        let mut after = self.params.states.clone();
+        let others: Vec<_> =
+            rules.iter().flat_map(|rule| &rule.counted).filter(|arn| !after.contains_key(*arn)).collect();
+        if !others.is_empty() {
+            let (_, endpoint) = self.read(deadline).await?;
+            after.extend(self.fetch_states(&endpoint.client, others, deadline).await?);
+        }
+        for rule in &rules {
+            match rule.allows(&after) {
+                Some(true) => {}
+                Some(false) => return Ok(Some(one_line(&rule.name))),
+                None => return Err(Failure::unknown(format!("{} is of an unknown type", one_line(&rule.name)))),
+            }
+        }
+        Ok(None)
     }
 
     async fn set(
@@ -171,11 +201,22 @@ impl ReadTraffic for SetRoutingControls {
 }
 
 impl TryAction for SetRoutingControls {
-    /// The cluster shows its safety rules only to an update, and an update has no condition: one that came late would
-    /// undo a move.
     async fn try_ready(&self, ready: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let finding = Finding::from_observed(&ready.subject, Action::observe(self, &ready.context).await);
-        Ok(vec![finding.with_measurement(NOT_PROVED, "only an update shows whether the safety rules allow it")])
+        if finding.verdict != Readiness::Ready {
+            return Err(finding);
+        }
+        let subject = format!("safety rules of {}", ready.subject);
+        let rules = match self.find_closed_rule(call_deadline(&ready.context, ENDPOINT_TIMEOUT)).await {
+            Ok(closed) => {
+                let problem =
+                    |name| format!("the rule {name} would refuse the move: open it, or add it to `overrides`");
+                Finding::from_problem(subject, Aspect::Matches, closed.map(problem))
+            }
+            Err(failure) => Finding::ready(subject, Aspect::Matches)
+                .with_measurement(NOT_PROVED, format!("they cannot be read, see `failoverd iam`: {failure}")),
+        };
+        Ok(vec![finding, rules])
     }
 
     async fn warm(&self) {

@@ -1,6 +1,6 @@
 //! Parameters of `arc.routing_control`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -62,6 +62,19 @@ impl ArcRoutingControl {
     fn arns(&self) -> Vec<Arn> {
         self.states.keys().filter_map(|control| Arn::parse(control)).collect()
     }
+
+    /// Returns the ARNs of the control panels. A control's ARN begins with that of its panel.
+    pub(super) fn panels(&self) -> BTreeSet<&str> {
+        self.states.keys().filter_map(|control| Some(control.split_once("/routingcontrol/")?.0)).collect()
+    }
+
+    fn panel_arns(&self) -> Vec<Arn> {
+        self.panels().into_iter().filter_map(Arn::parse).collect()
+    }
+
+    fn all_controls(&self) -> Vec<Arn> {
+        self.panels().into_iter().filter_map(|panel| Arn::parse(&format!("{panel}/routingcontrol/*"))).collect()
+    }
 }
 
 impl RequiredPermissions for ArcRoutingControl {
@@ -75,6 +88,10 @@ impl RequiredPermissions for ArcRoutingControl {
             ],
             Self::arns,
         ),
+        Requirement::aws(&["route53-recovery-control-config:ListSafetyRules"], Self::panel_arns)
+            .optional("to see the safety rules"),
+        Requirement::aws(&["route53-recovery-cluster:GetRoutingControlState"], Self::all_controls)
+            .optional("to see the other controls that a rule names"),
         Requirement::call(|_| Endpoint::Anywhere("route53-recovery-cluster")),
     ];
 }

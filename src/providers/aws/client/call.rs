@@ -78,6 +78,7 @@ mark_outputs! {
     aws_sdk_route53::operation::get_change::GetChangeOutput,
     aws_sdk_route53::operation::list_resource_record_sets::ListResourceRecordSetsOutput,
     #[cfg(feature = "arc")] aws_sdk_route53recoverycluster::operation::get_routing_control_state::GetRoutingControlStateOutput,
+    #[cfg(feature = "arc")] aws_sdk_route53recoverycontrolconfig::operation::list_safety_rules::ListSafetyRulesOutput,
     #[cfg(feature = "s3")] aws_sdk_s3::operation::get_object::GetObjectOutput,
     #[cfg(feature = "s3")] aws_sdk_s3::operation::head_object::HeadObjectOutput,
     #[cfg(feature = "s3")] aws_sdk_s3::operation::list_objects_v2::ListObjectsV2Output,
