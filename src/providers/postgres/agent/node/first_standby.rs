@@ -4,12 +4,11 @@
 //! set is written, and where each line that the owner writes later outranks it. It is written before the copy, which keeps a machine's own files, so a job that is repeated finds it.
 
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
 use std::time::Instant;
 
-use serde::Deserialize;
-
+use super::first_rules::copy_rules;
 use super::server::Server;
 use crate::postgres::client::owner::Owner;
 use crate::postgres::client::{Session, connect};
@@ -25,12 +24,6 @@ use crate::sdk::host::private_file;
 const FILE_SETTINGS: &str = "SELECT DISTINCT ON (lower(name)) lower(name) AS name, setting AS value, \
     sourcefile AS file, sourceline AS line FROM pg_file_settings \
     WHERE name IS NOT NULL ORDER BY lower(name), seqno DESC";
-/// The rules for other machines, in order.
-/// <https://www.postgresql.org/docs/current/view-pg-hba-file-rules.html>
-const RULES: &str = "SELECT concat_ws(' ', type, array_to_string(database, ','), array_to_string(user_name, ','), \
-    address, netmask) AS matches, auth_method AS method, \
-    options IS NULL AND array_to_string(database || user_name, '') ~ '^[[:alnum:]_+.-]+$' AS is_plain \
-    FROM pg_hba_file_rules WHERE type <> 'local' AND address !~ '^(127[.]|::1$|localhost$|samehost$)'";
 
 /// What `initdb` writes, where it is the same on each machine.
 const FACTORY_VALUES: [(&str, &str); 4] =
@@ -93,16 +86,6 @@ fn can_load(setting: &Entry, directory: &Path) -> bool {
     };
     let libraries = setting.value.split(',').map(|library| library.trim().trim_matches('"'));
     !setting.name.ends_with("_libraries") || libraries.filter(|library| !library.is_empty()).all(is_usable)
-}
-
-/// A line of `pg_hba.conf`.
-#[derive(Debug, Deserialize)]
-struct Rule {
-    /// The type of connection, the databases, the users and the address.
-    matches: String,
-    method: String,
-    /// False if it has options, which may hold a secret or name a local file, or names that need quotes.
-    is_plain: bool,
 }
 
 /// Copies what it can, and returns what the owner should know. A standby without these settings is better than none.
@@ -233,68 +216,4 @@ fn memory_size() -> Option<u64> {
     let system = kibibytes.saturating_mul(1024);
     let container = fs::read_to_string("/sys/fs/cgroup/memory.max").ok().and_then(|text| text.trim().parse().ok());
     Some(system.min(container.unwrap_or(u64::MAX)))
-}
-
-/// Appends the primary's rules to the server's own, which therefore win.
-async fn copy_rules(primary: &Session, own: &Session) -> Result<Vec<String>, Failure> {
-    let deadline = Instant::now() + READ_TIMEOUT;
-    let wanted: Vec<Rule> = primary.query_all(RULES, deadline).await?;
-    let existing: Vec<Rule> = own.query_all(RULES, deadline).await?;
-    let (copied, left_out) = choose_rules(&wanted, &existing);
-    let mut notes = Vec::new();
-    if !copied.is_empty() {
-        let path = own.query_value("SELECT current_setting('hba_file')", deadline).await?;
-        let lines: String = copied.iter().map(|rule| format!("{} {}\n", rule.matches, rule.method)).collect();
-        let append = || {
-            let mut file = fs::OpenOptions::new().append(true).open(&path)?;
-            file.write_all(format!("\n# Copied from the primary by failoverd\n{lines}").as_bytes())?;
-            file.sync_all()
-        };
-        append().map_err(|error| Failure::refused(format!("cannot write {path}: {error}")))?;
-        notes.push(format!("{} login rules of the primary were added to {path}", copied.len()));
-    }
-    if !left_out.is_empty() {
-        let rules: Vec<&str> = left_out.iter().map(|rule| rule.matches.as_str()).collect();
-        notes.push(format!("Add these login rules yourself, if this machine needs them: {}", rules.join(", ")));
-    }
-    Ok(notes)
-}
-
-/// Returns the rules to copy, and those to leave to the owner.
-///
-/// The first rule that matches a login decides. So nothing is copied after a rule that cannot be: a later, wider one
-/// would admit by password whom the primary asks for a certificate. To leave out `trust` only makes a login stricter.
-fn choose_rules<'a>(wanted: &'a [Rule], existing: &[Rule]) -> (Vec<&'a Rule>, Vec<&'a Rule>) {
-    let (mut copied, mut left_out, mut has_gap) = (Vec::new(), Vec::new(), false);
-    for rule in wanted.iter().filter(|rule| existing.iter().all(|own| own.matches != rule.matches)) {
-        has_gap |= !rule.is_plain;
-        if has_gap || rule.method == "trust" {
-            left_out.push(rule);
-        } else {
-            copied.push(rule);
-        }
-    }
-    (copied, left_out)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn no_rule_is_copied_that_would_admit_more_than_the_primary() {
-        let rule =
-            |matches: &str, method: &str, is_plain| Rule { matches: matches.into(), method: method.into(), is_plain };
-        let wanted = [
-            rule("own", "md5", true),
-            rule("monitor", "trust", true),
-            rule("web", "scram-sha-256", true),
-            rule("admin", "cert", false),
-            rule("all", "scram-sha-256", true),
-        ];
-        let (copied, left_out) = choose_rules(&wanted, &[rule("own", "reject", true)]);
-        let names = |rules: Vec<&Rule>| rules.iter().map(|rule| rule.matches.clone()).collect::<Vec<_>>();
-        assert_eq!(names(copied), ["web"]);
-        assert_eq!(names(left_out), ["monitor", "admin", "all"]);
-    }
 }

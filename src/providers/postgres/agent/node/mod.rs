@@ -3,6 +3,7 @@
 mod archive;
 mod checks;
 mod clean_restart;
+mod first_rules;
 mod first_standby;
 mod isolation;
 mod lineage;
