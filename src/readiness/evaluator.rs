@@ -15,7 +15,7 @@ use super::precheck::PlannedRun;
 use super::status_checks::{check_probe, status_findings};
 use super::summary::StatusSummary;
 use super::targets::compare_targets;
-use super::{accepted, dependencies, keys, named_hosts};
+use super::{accepted, database_record, dependencies, keys, named_hosts};
 use crate::config::expand::moves_database_record;
 use kernel::model::{
     ActionSpec, Arguments, Aspect, DependencyLocation, Epoch, Finding, HumanDuration, Mode, Plan, PlanName,
@@ -306,8 +306,9 @@ impl Evaluator {
                     .extend(keys::check_permissions(spec, &needs, &findings, &self.clients, permission_deadline).await);
             }
             let located = findings.into_iter().map(|finding| named_hosts::locate(config, plan, finding));
+            let judged = located.map(|finding| database_record::judge(config, plan, &step.name, finding));
             let service = config.service_of(plan);
-            located.map(|finding| accepted::apply(finding, service, &config.table.accepts)).collect::<Vec<_>>()
+            judged.map(|finding| accepted::apply(finding, service, &config.table.accepts)).collect::<Vec<_>>()
         };
         let Ok(findings) = tokio::time::timeout_at(deadline.into(), checks).await else {
             let reason = format!("no answer within {}", config.table.step_timeout);

@@ -11,6 +11,7 @@ mod accepted;
 mod applicable;
 mod baseline;
 mod certificates;
+mod database_record;
 mod dependencies;
 mod differences;
 mod evaluator;

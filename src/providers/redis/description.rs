@@ -7,13 +7,14 @@ use redis::aio::MultiplexedConnection;
 use redis::{Value, cmd};
 
 use super::client::{connect, query};
-use super::logins;
 use super::replication::{Role, fetch_role};
 use super::reprotect::min_replicas;
+use super::{certificate, logins};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::config::SecretText;
 use crate::sdk::readiness::description::{Comparison, Description, Difference, Harm, Impact, Property, harms};
 use crate::sdk::readiness::logins::remember;
+use crate::sdk::readiness::server_certificate::{self, Certificates};
 use crate::sdk::readiness::{HIDDEN_SETTINGS, acceptable_finding};
 use model::{Aspect, Finding};
 
@@ -102,7 +103,12 @@ pub(super) async fn compare(
     else {
         return Vec::new();
     };
-    let seen = remember(clients, master, logins::fetch_clients(&mut own, deadline).await, deadline).await;
+    let present = logins::fetch_sessions(&mut own, &mut other, deadline).await;
+    let seen = remember(clients, master, present.clients.clone(), deadline).await;
+    let certificates = tokio::try_join!(
+        certificate::fetch(master, &mut own, deadline),
+        certificate::fetch(replica, &mut other, deadline)
+    );
     let refusals = logins::objections(&mut own, &mut other, &seen, deadline).await;
     let lost_minimum = min_replicas::only_on_replica(&mut own, &mut other, deadline).await.unwrap_or_default();
     let (own, other) = tokio::join!(describe(&mut own, deadline), describe(&mut other, deadline));
@@ -110,6 +116,9 @@ pub(super) async fn compare(
     let comparison = Comparison { subject, aspect: Aspect::Permitted, impact_of };
     let mut findings = comparison.findings_of("the users, which take `+acl|list +client|list`,", refusals);
     findings.extend(comparison.findings(Ok(own), Ok(other)));
+    findings.extend(present.beside_standby(&comparison));
+    let certificates = certificates.map(|(primary, standby)| Certificates { primary, standby });
+    findings.extend(server_certificate::findings(&comparison, "the certificates", certificates));
     findings.extend(lost_minimum.map(|required| {
         let problem = format!(
             "its min-replicas-to-write is 0, and {required} on its replica. A promotion may have left it so: set it again"
@@ -122,7 +131,7 @@ pub(super) async fn compare(
 /// Returns the differences after which clients would fail on the second server, whatever its role is now.
 pub(crate) async fn lasting_harms(logins: &[SecretText; 2], deadline: Instant) -> Result<Vec<String>, Failure> {
     let (mut own, mut other) = tokio::try_join!(connect(&logins[0], deadline), connect(&logins[1], deadline))?;
-    let seen = logins::fetch_clients(&mut own, deadline).await;
+    let seen = logins::fetch_sessions(&mut own, &mut other, deadline).await.clients;
     let refusals = logins::objections(&mut own, &mut other, &seen, deadline).await.unwrap_or_default();
     let (own, other) = tokio::join!(describe(&mut own, deadline), describe(&mut other, deadline));
     Ok(refusals.iter().map(ToString::to_string).chain(harms(impact_of, (Ok(own), Ok(other)))).collect())

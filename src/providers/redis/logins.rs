@@ -2,7 +2,7 @@
 //! <https://redis.io/docs/latest/operate/oss_and_stack/management/security/acl/>
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Instant;
 
 use redis::aio::MultiplexedConnection;
@@ -11,10 +11,14 @@ use redis::cmd;
 use super::client::query;
 use crate::sdk::clients::Failure;
 use crate::sdk::readiness::description::Objection;
-use crate::sdk::readiness::logins::{Client, Origin, doubt, refusal};
+use crate::sdk::readiness::logins::{Client, Origin, Sessions, doubt, refusal};
 
 /// The words of a rule that only some versions print, and that take no right away.
 const NEUTRAL_WORDS: [&str; 4] = ["sanitize-payload", "skip-sanitize-payload", "resetchannels", "alldbs"];
+
+/// The last commands of a connection that only monitors the server: a probe of another daemon, an exporter or a sentinel.
+const MONITORING: [&str; 10] =
+    ["info", "role", "config", "client", "acl", "module", "slowlog", "latency", "pubsub", "subscribe"];
 
 /// A user that is switched on, and that has a password or needs none.
 struct User {
@@ -58,19 +62,33 @@ async fn fetch_users(server: &mut MultiplexedConnection, deadline: Instant) -> R
 
 /// Returns the clients that are connected now, without the replicas and the daemon. There are none if the daemon's user
 /// may not list them: a difference is then not proved, and never broken.
-pub(super) async fn fetch_clients(master: &mut MultiplexedConnection, deadline: Instant) -> Vec<Client> {
+pub(super) async fn fetch_sessions(
+    master: &mut MultiplexedConnection,
+    replica: &mut MultiplexedConnection,
+    deadline: Instant,
+) -> Sessions {
     let own_id = query::<u64>(master, cmd("CLIENT").arg("ID"), deadline).await.unwrap_or_default();
-    let list = query::<String>(master, cmd("CLIENT").arg("LIST"), deadline).await.unwrap_or_default();
-    parse_clients(&list, &own_id.to_string())
+    let (all, of_master) =
+        (cmd("CLIENT").arg("LIST").to_owned(), cmd("CLIENT").arg(&["LIST", "TYPE", "master"]).to_owned());
+    let (list, link) =
+        tokio::join!(query::<String>(master, &all, deadline), query::<String>(replica, &of_master, deadline));
+    let link = link.unwrap_or_default();
+    let servers = address(&link, "addr").zip(address(&link, "laddr"));
+    Sessions { servers, ..parse_sessions(&list.unwrap_or_default(), &own_id.to_string()) }
 }
 
-fn parse_clients(list: &str, own_id: &str) -> Vec<Client> {
-    fn field<'a>(line: &'a str, key: &str) -> Option<&'a str> {
-        line.split(' ').find_map(|pair| pair.strip_prefix(key)?.strip_prefix('='))
-    }
+/// Returns a field of a line of `CLIENT LIST`.
+fn field<'a>(line: &'a str, key: &str) -> Option<&'a str> {
+    line.split(' ').find_map(|pair| pair.strip_prefix(key)?.strip_prefix('='))
+}
+
+fn address(line: &str, key: &str) -> Option<IpAddr> {
+    Some(field(line, key)?.parse::<SocketAddr>().ok()?.ip())
+}
+
+fn parse_sessions(list: &str, own_id: &str) -> Sessions {
     let client = |line: &str| {
-        let address = |key| Some(field(line, key)?.parse::<SocketAddr>().ok()?.ip());
-        let remote = address("addr").filter(|own| !own.is_loopback() && Some(*own) != address("laddr"));
+        let remote = address(line, "addr").filter(|own| !own.is_loopback() && Some(*own) != address(line, "laddr"));
         let origin = remote.map_or(Origin::Socket, Origin::Address);
         Some(Client { user: field(line, "user")?.to_owned(), database: String::new(), origin, uses_tls: false })
     };
@@ -80,8 +98,20 @@ fn parse_clients(list: &str, own_id: &str) -> Vec<Client> {
         !field(line, "flags").is_some_and(|flags| flags.contains(['S', 'M']))
             && !matches!(field(line, "cmd"), Some("NULL" | "auth" | "hello"))
     };
-    let others = list.lines().filter(is_client).filter_map(client).filter(|other| Some(other) != own.as_ref());
-    others.collect::<BTreeSet<_>>().into_iter().collect()
+    let is_monitor = |line: &str| {
+        let command = field(line, "cmd").and_then(|command| command.split('|').next());
+        command.is_some_and(|command| MONITORING.contains(&command))
+            || field(line, "name").is_some_and(|name| name.starts_with("sentinel-"))
+    };
+    let mut only_monitors = BTreeMap::new();
+    for line in list.lines().filter(is_client) {
+        if let Some(other) = client(line).filter(|other| Some(other) != own.as_ref()) {
+            *only_monitors.entry(other).or_insert(true) &= is_monitor(line);
+        }
+    }
+    let monitors =
+        only_monitors.iter().filter(|(_, is_monitor)| **is_monitor).map(|(client, _)| client.clone()).collect();
+    Sessions { monitors, clients: only_monitors.into_keys().collect(), servers: None }
 }
 
 /// Returns what speaks against the replica's admitting the clients that were `seen`, and the master's other users.
@@ -132,7 +162,8 @@ mod tests {
             id=2 addr=10.0.0.7:1 laddr=10.0.0.1:6379 flags=N cmd=get user=web\n\
             id=3 addr=10.0.0.1:1 laddr=10.0.0.1:6379 flags=N cmd=info user=east\n\
             id=4 addr=10.0.1.1:1 laddr=10.0.0.1:6379 flags=S cmd=replconf user=job";
-        let seen = parse_clients(list, "1");
+        let Sessions { clients: seen, monitors, .. } = parse_sessions(list, "1");
+        assert!(matches!(&monitors[..], [only] if only.user == "east"), "{monitors:?}");
         let (broken, not_proved) = (Some(true), Some(false));
         for (own, other, expected) in [
             ("web on #a ~* +@all", "web on sanitize-payload #a #b ~* +@all", None),

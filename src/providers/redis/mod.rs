@@ -1,6 +1,7 @@
 //! Redis actions and probe.
 
 pub(crate) mod actions;
+mod certificate;
 pub mod client;
 pub(crate) mod command_settings;
 pub(crate) mod description;

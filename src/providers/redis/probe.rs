@@ -89,7 +89,11 @@ impl Session {
     }
 
     async fn read_epoch(&mut self) -> Option<Epoch> {
-        let stored: Option<u64> = redis::cmd("GET").arg(EPOCH_KEY).query_async(&mut self.connection).await.ok()?;
+        // A server lists the last command of each connection. After a `GET`, another member would take this probe for an
+        // application.
+        let mut pipe = redis::pipe();
+        pipe.cmd("GET").arg(EPOCH_KEY).cmd("ROLE").ignore();
+        let (stored,): (Option<u64>,) = pipe.query_async(&mut self.connection).await.ok()?;
         Some(Epoch(stored.unwrap_or_default()))
     }
 }

@@ -7,6 +7,7 @@ use kernel::model::Aspect;
 
 use super::{check_finding, evaluate_readiness, evaluate_with_baseline, get_finding};
 use crate::actions::{clients, secret_file};
+use fleet::certificates::Certificates;
 use fleet::eventually;
 use fleet::servers::mysql::{Mysql, Product};
 use fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
@@ -69,6 +70,22 @@ async fn mysql_replica_is_compared_with_its_primary() -> Result<()> {
         let unlike = evaluate_readiness(&step, "", &clients).await?;
         let login = get_finding(&unlike, Aspect::Matches, "(login invoicer)")?;
         ensure!(login.measured["not proved"].contains("lacks the account invoicer@%"), "{login:?}");
+
+        // MariaDB takes a certificate only at its start.
+        if product == Product::Mysql84 {
+            let authority = Certificates::create(primary.dir())?;
+            let [ca, certificate, key] = authority.files("dr");
+            let set =
+                format!("SET GLOBAL ssl_ca = {ca:?}, GLOBAL ssl_cert = {certificate:?}, GLOBAL ssl_key = {key:?}");
+            primary.sql(&format!("{set}; ALTER INSTANCE RELOAD TLS")).await?;
+            let unlike = evaluate_readiness(&step, "", &clients).await?;
+            let issuer = get_finding(&unlike, Aspect::Matches, "(certificate)")?;
+            ensure!(issuer.measured["not proved"].contains("the issuer is CN=failoverd vantages"), "{issuer:?}");
+            let aborted = async || primary.sql("SHOW STATUS LIKE 'Aborted_connects'").await;
+            let before = aborted().await?;
+            evaluate_readiness(&step, "", &clients).await?;
+            assert_eq!(aborted().await?, before, "a known certificate takes no handshake");
+        }
     }
     Ok(())
 }

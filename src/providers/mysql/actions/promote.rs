@@ -8,11 +8,10 @@ use serde_json::Value;
 use crate::mysql::actions::readiness::Check;
 use crate::mysql::client::{Session, connect_by, resume};
 use crate::mysql::rebuild;
-use crate::mysql::server::description::{describe, impact_of};
 use crate::mysql::server::events::{Events, Schedule};
 use crate::mysql::server::layout::{fetch_unmanaged_with, replica_problem, require_gtids};
 use crate::mysql::server::state::{Channel, SEMI_SYNC_SOURCE, State};
-use crate::mysql::server::{epoch, logins, read_only, relay_log, semi_sync};
+use crate::mysql::server::{comparison, epoch, read_only, relay_log, semi_sync};
 use crate::mysql::settings::MysqlPromote;
 use crate::sdk::action::last_known;
 use crate::sdk::action::parameters::display_url;
@@ -20,9 +19,7 @@ use crate::sdk::clients::Clients;
 use crate::sdk::failure::{Failure, one_line};
 use crate::sdk::prober::distance::{self, Allowance, MAX_ALLOWANCE};
 use crate::sdk::readiness::database::{Question, ask};
-use crate::sdk::readiness::description::Comparison;
 use crate::sdk::readiness::finding_from_failure;
-use crate::sdk::readiness::logins::remember;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
 use model::{Applied, Aspect, Finding, Observed, Verified};
 
@@ -163,16 +160,8 @@ impl TryAction for Promote {
         findings.extend(
             ask(&mut check, subject, &[Question::Promotable, Question::CommitsAlone, Question::Complete]).await,
         );
-        if let Some((source, _)) = &mut primary {
-            let (own, other) = tokio::join!(describe(source), describe(&mut session));
-            let comparison = Comparison { subject, aspect: Aspect::Matches, impact_of };
-            findings.extend(comparison.findings(own, other));
-            let mut seen = logins::fetch_clients(source).await.unwrap_or_default();
-            if let Some(url) = &self.params.source {
-                seen = remember(&self.clients, url, seen, ready.context.deadline).await;
-            }
-            let refusals = logins::objections(source, &mut session, &seen).await;
-            findings.extend(comparison.findings_of("the accounts, which take `GRANT SELECT ON mysql.*`,", refusals));
+        if let (Some((source, _)), Some(url)) = (&mut primary, &self.params.source) {
+            findings.extend(comparison::compare(subject, &self.clients, url, (source, &mut session)).await);
         }
         Ok(findings)
     }

@@ -74,6 +74,14 @@ impl Account {
         self.host != "localhost" && !self.network().is_some_and(|network| network.address.is_loopback())
     }
 
+    fn only_from_lost_network(&self) -> Objection {
+        let Self { user, host, .. } = self;
+        doubt(
+            user,
+            format!("the standby admits {user} only from {host}, the primary's network: add an account for its own"),
+        )
+    }
+
     /// Compares it with the primary's account of a client.
     fn objection(&self, own: &Self, is_seen: bool) -> Option<Objection> {
         let user = &own.user;
@@ -186,13 +194,7 @@ fn compare(primary: &Server, standby: &Server, seen: &[Client]) -> Vec<Objection
             // A local account's password is in a file on its own machine.
             Admission::By(other) if !own.is_remote() && !other.is_remote() => None,
             Admission::By(other) => other.objection(own, true),
-            Admission::OnlyFromLostNetwork => Some(doubt(
-                user,
-                format!(
-                    "the standby admits {user} only from {}, the primary's network: add an account for its own",
-                    own.host
-                ),
-            )),
+            Admission::OnlyFromLostNetwork => Some(own.only_from_lost_network()),
             Admission::Refused if !own.is_remote() && has_counterpart(own) => None,
             Admission::Refused => {
                 Some(refusal(user, format!("it lacks an account for {user}, which logs in from {origin}")))
@@ -204,6 +206,14 @@ fn compare(primary: &Server, standby: &Server, seen: &[Client]) -> Vec<Objection
             standby.usable_accounts().filter(|other| other.user == own.user && other.is_remote()).collect();
         if others.is_empty() {
             return Some(doubt(&own.user, format!("the standby lacks the account {}@{}", own.user, own.host)));
+        }
+        let sites = (&primary.site, &standby.site);
+        if own.network().is_some_and(|network| network.is_only_of_primary(sites)) {
+            let origin = Origin::Address(primary.site.address?);
+            let admission = admission(&origin, sites, |origin| standby.account_for(&own.user, origin));
+            if matches!(admission, Admission::OnlyFromLostNetwork) {
+                return Some(own.only_from_lost_network());
+            }
         }
         let objections: Option<Vec<Objection>> = others.iter().map(|other| other.objection(own, false)).collect();
         objections?.pop()
@@ -241,6 +251,9 @@ mod tests {
                 (server("10.1.0.1", "10.1.%", plugin, "a"), server("10.2.0.1", host, plugin, digest));
             let objections = compare(&primary, &standby, &seen);
             assert_eq!(objections.first().map(|own| own.harm.is_some()), expected, "{host}: {objections:?}");
+            // A login that was never seen gets the same objections, and none of them breaks the claim.
+            let unseen = compare(&primary, &standby, &[]);
+            assert_eq!(unseen.first().map(|own| own.harm.is_some()), expected.and(not_proved), "{host}: {unseen:?}");
         }
     }
 }

@@ -1,6 +1,8 @@
 //! The state of one server, and the changes that several actions make to it.
 
 pub(super) mod binary_log;
+pub(super) mod certificate;
+pub(super) mod comparison;
 pub(super) mod contents;
 pub(super) mod description;
 pub(super) mod epoch;

@@ -10,7 +10,7 @@ use crate::sdk::config::SecretText;
 use crate::sdk::failure::one_line;
 use crate::sdk::readiness::description::Comparison;
 use crate::sdk::readiness::logins::remember;
-use crate::sdk::readiness::{ARCHIVING, OTHER_STANDBYS, acceptable_finding};
+use crate::sdk::readiness::{ARCHIVING, OTHER_STANDBYS, acceptable_finding, server_certificate};
 use model::{Aspect, Finding};
 
 const ARCHIVES: &str = "SELECT (current_setting('archive_mode') <> 'off' AND EXISTS (SELECT FROM pg_settings \
@@ -43,19 +43,24 @@ impl ServerPair<'_> {
         let problems = [(ARCHIVING, self.archiving().await?), (OTHER_STANDBYS, self.other_standbys().await?)];
         let warnings = problems.into_iter().filter_map(|(name, problem)| Some(warning(subject, name, &problem?)));
         let Self { primary, standby, deadline, .. } = *self;
-        let present = logins::fetch_clients(primary, standby, deadline).await?;
-        let seen = remember(self.clients, self.url, present, deadline).await;
-        let ((own, other), refusals, certificate, hosts) = tokio::join!(
+        let present = logins::fetch_sessions(primary, standby, deadline).await?;
+        let seen = remember(self.clients, self.url, present.clients.clone(), deadline).await;
+        let ((own, other), refusals, certificates, hosts) = tokio::join!(
             describe_pair(primary, standby, deadline),
             logins::objections(primary, standby, &seen, deadline),
-            surroundings::compare_certificates(primary, standby, deadline),
+            surroundings::fetch_certificates(primary, standby, deadline),
             surroundings::named_hosts(subject, primary, &seen, deadline)
         );
         // Only findings about permissions count whatever the roles are.
         let comparison = Comparison { subject, aspect: Aspect::Permitted, impact_of };
         let mut findings: Vec<Finding> = warnings.collect();
         findings.extend(comparison.findings_of("pg_hba.conf, which takes a superuser,", refusals));
-        findings.extend(comparison.findings_of("ssl_cert_file, which takes a superuser,", certificate));
+        findings.extend(server_certificate::findings(
+            &comparison,
+            "ssl_cert_file, which takes a superuser,",
+            certificates,
+        ));
+        findings.extend(present.beside_standby(&comparison));
         findings.extend(comparison.findings(own, other));
         findings.extend(hosts);
         Ok(findings)

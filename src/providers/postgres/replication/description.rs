@@ -136,7 +136,7 @@ pub(crate) async fn lasting_harms(
     if is_empty {
         return harms(of_installation, sides);
     }
-    let seen = logins::fetch_clients(primary, other, deadline).await.unwrap_or_default();
+    let seen = logins::fetch_sessions(primary, other, deadline).await.unwrap_or_default().clients;
     let refusals = logins::objections(primary, other, &seen, deadline).await.unwrap_or_default();
     refusals.iter().map(ToString::to_string).chain(harms(impact_of, sides)).collect()
 }

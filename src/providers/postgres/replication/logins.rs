@@ -10,13 +10,14 @@ use serde::Deserialize;
 use crate::postgres::client::Session;
 use crate::sdk::clients::Failure;
 use crate::sdk::readiness::description::Objection;
-use crate::sdk::readiness::logins::{Admission, Client, Network, Origin, Site, admission, doubt, refusal};
+use crate::sdk::readiness::logins::{Admission, Client, Network, Origin, Sessions, Site, admission, doubt, refusal};
 
 const SERVER: &str = "SELECT host(inet_server_addr()) AS address, current_setting('ssl')::bool AS has_tls";
 /// The sessions of others, without those that copy the whole server. `is_own_role` marks the daemon's role.
 const SESSIONS: &str = "SELECT DISTINCT usename AS role, datname AS database, host(client_addr) AS address, \
-    coalesce(ssl, false) AS uses_tls, usename = session_user AS is_own_role \
-    FROM pg_stat_activity LEFT JOIN pg_stat_ssl USING (pid) \
+    coalesce(ssl, false) AS uses_tls, usename = session_user AS is_own_role, \
+    NOT rolsuper AND pg_has_role(usesysid, 'pg_monitor', 'MEMBER') AS is_monitor \
+    FROM pg_stat_activity JOIN pg_roles ON pg_roles.oid = usesysid LEFT JOIN pg_stat_ssl USING (pid) \
     WHERE client_port IS NOT NULL AND usename IS NOT NULL AND datname IS NOT NULL \
     AND application_name !~ '^failoverd' AND pid <> pg_backend_pid() LIMIT 5000";
 /// The roles that can log in.
@@ -55,6 +56,7 @@ struct SessionRow {
     address: Option<String>,
     uses_tls: bool,
     is_own_role: bool,
+    is_monitor: bool,
 }
 
 #[derive(Deserialize)]
@@ -170,24 +172,32 @@ async fn fetch_server(session: &Session, deadline: Instant) -> Result<(Option<Ip
     Ok(row.map_or((None, false), |row| (row.address.and_then(|text| text.parse().ok()), row.has_tls)))
 }
 
-/// Returns the clients that have a session with the primary now.
-pub(super) async fn fetch_clients(
+/// Returns the sessions that the primary has now.
+pub(super) async fn fetch_sessions(
     primary: &Session,
     standby: &Session,
     deadline: Instant,
-) -> Result<Vec<Client>, Failure> {
-    let (sessions, (of_standby, _)) =
-        tokio::try_join!(primary.query_all::<SessionRow>(SESSIONS, deadline), fetch_server(standby, deadline))?;
-    let client = |row: SessionRow| {
+) -> Result<Sessions, Failure> {
+    let (rows, (of_primary, _), (of_standby, _)) = tokio::try_join!(
+        primary.query_all::<SessionRow>(SESSIONS, deadline),
+        fetch_server(primary, deadline),
+        fetch_server(standby, deadline)
+    )?;
+    let mut sessions = Sessions { servers: of_primary.zip(of_standby), ..Sessions::default() };
+    for row in rows {
         let address = row.address.and_then(|text| text.parse::<IpAddr>().ok()).map(|own| own.to_canonical());
         // The standby's agent runs PostgreSQL's own programs, which do not carry our name.
         if row.is_own_role && address.is_some() && address == of_standby {
-            return None;
+            continue;
         }
         let origin = address.map_or(Origin::Socket, Origin::Address);
-        Some(Client { user: row.role, database: row.database, origin, uses_tls: row.uses_tls })
-    };
-    Ok(sessions.into_iter().filter_map(client).collect())
+        let client = Client { user: row.role, database: row.database, origin, uses_tls: row.uses_tls };
+        if row.is_monitor {
+            sessions.monitors.push(client.clone());
+        }
+        sessions.clients.push(client);
+    }
+    Ok(sessions)
 }
 
 /// Returns what speaks against the standby's admitting the clients that were `seen`, and the primary's other logins.
@@ -216,12 +226,38 @@ struct Pair {
 impl Pair {
     fn objections(&self, seen: &[Client]) -> Vec<Objection> {
         let mut objections: Vec<Objection> = seen.iter().filter_map(|client| self.check_client(client)).collect();
+        let named: BTreeSet<String> = objections.iter().map(|objection| objection.name.clone()).collect();
+        let is_new = |objection: &Objection| !named.contains(&objection.name);
         if self.primary.rules != self.standby.rules {
-            let named: BTreeSet<String> = objections.iter().map(|objection| objection.name.clone()).collect();
-            let others = self.roles.iter().filter_map(|role| self.check_role(role));
-            objections.extend(others.filter(|objection| !named.contains(&objection.name)));
+            objections.extend(self.roles.iter().filter_map(|role| self.check_role(role)).filter(is_new));
         }
+        objections.extend(self.check_subnet_of_primary().into_iter().filter(is_new));
         objections
+    }
+
+    /// Checks the logins that the primary admits from its own subnet. Equal rules on both servers do not do for them.
+    fn check_subnet_of_primary(&self) -> Vec<Objection> {
+        let sites = (&self.primary.site, &self.standby.site);
+        let is_of_subnet = |rule: &&Rule| rule.network().is_some_and(|network| network.is_only_of_primary(sites));
+        let rules: Vec<&Rule> = self.primary.rules.iter().filter(is_of_subnet).collect();
+        let Some(origin) = self.primary.site.address.map(Origin::Address) else { return Vec::new() };
+        let check = |role: &Role, database: &String| {
+            let own = rules.iter().find(|rule| rule.is_usable_by(role) && rule.names(&role.name, database))?;
+            let client =
+                Client { user: role.name.clone(), database: database.clone(), origin: origin.clone(), uses_tls: false };
+            let rule_for = |origin: &Origin| {
+                self.standby.rule_for(&client, origin, true).or_else(|| self.standby.rule_for(&client, origin, false))
+            };
+            if admission(&origin, sites, rule_for) != Admission::OnlyFromLostNetwork {
+                return None;
+            }
+            let (name, Network { address, bits }) = (&role.name, own.network()?);
+            let text = format!(
+                "the standby's pg_hba.conf admits {name} to {database} only from {address}/{bits}, the primary's network: add its own"
+            );
+            Some(doubt(name, text))
+        };
+        self.roles.iter().filter_map(|role| self.databases.iter().find_map(|name| check(role, name))).collect()
     }
 
     fn check_client(&self, client: &Client) -> Option<Objection> {
@@ -315,6 +351,7 @@ mod tests {
             (Some("10.1.7.7"), "host all web 10.2.0.0 reject; host all all 10.2.0.0 md5; local all all - peer", broken),
             (Some("socket"), "host all all 10.2.0.0 md5", broken),
             (None, "local all all - peer", not_proved),
+            (None, "host all all 10.1.0.0 scram-sha-256; local all all - peer", not_proved),
             (None, "host all web 10.2.0.0 md5; local all all - peer", None),
         ] {
             let role =

@@ -8,8 +8,8 @@ use x509_parser::pem::parse_x509_pem;
 use crate::postgres::client::Session;
 use crate::sdk::clients::Failure;
 use crate::sdk::failure::one_line;
-use crate::sdk::readiness::description::Objection;
 use crate::sdk::readiness::logins::Client;
+use crate::sdk::readiness::server_certificate::{Certificates, ServerCertificate};
 use crate::sdk::readiness::{COMPARED, NEEDS_HOST};
 use model::{Aspect, Finding};
 
@@ -25,51 +25,23 @@ const FOREIGN_SERVERS: &str = "SELECT option_value FROM pg_foreign_server, pg_op
 /// Each database takes a connection of its own.
 const MAX_DATABASES: usize = 4;
 
-struct Certificate {
-    issuer: String,
-    is_self_signed: bool,
-    is_valid: bool,
-}
-
-async fn fetch_certificate(session: &Session, deadline: Instant) -> Result<Option<Certificate>, Failure> {
+async fn fetch_certificate(session: &Session, deadline: Instant) -> Result<Option<ServerCertificate>, Failure> {
     if session.query_value(HAS_TLS, deadline).await? != "on" {
         return Ok(None);
     }
     let text = session.query_value(CERTIFICATE, deadline).await?;
-    let parse = || {
-        let (_, pem) = parse_x509_pem(text.as_bytes()).ok()?;
-        let own = pem.parse_x509().ok()?;
-        let (is_self_signed, is_valid) = (own.issuer() == own.subject(), own.validity().is_valid());
-        Some(Certificate { issuer: own.issuer().to_string(), is_self_signed, is_valid })
-    };
-    parse().map(Some).ok_or_else(|| Failure::refused("it holds no certificate"))
+    let (_, pem) = parse_x509_pem(text.as_bytes()).map_err(|_| Failure::refused("it holds no certificate"))?;
+    ServerCertificate::parse(&pem.contents).map(Some)
 }
 
-/// A server does not learn whether a client verifies its certificate, so a difference is never known to do harm. Nobody
-/// is taken to verify one that is self-signed, as those of the packages are.
-pub(super) async fn compare_certificates(
+pub(super) async fn fetch_certificates(
     primary: &Session,
     standby: &Session,
     deadline: Instant,
-) -> Result<Vec<Objection>, Failure> {
-    let (Some(own), Some(other)) =
-        tokio::try_join!(fetch_certificate(primary, deadline), fetch_certificate(standby, deadline))?
-    else {
-        return Ok(Vec::new());
-    };
-    let text = if own.is_self_signed || !own.is_valid {
-        return Ok(Vec::new());
-    } else if own.issuer != other.issuer {
-        format!(
-            "clients may not trust the standby's certificate: the issuer is {}, and {} there",
-            own.issuer, other.issuer
-        )
-    } else if !other.is_valid {
-        "the standby's certificate has expired, or is not valid yet: renew it".to_owned()
-    } else {
-        return Ok(Vec::new());
-    };
-    Ok(vec![Objection { name: "certificate".into(), harm: None, text }])
+) -> Result<Certificates, Failure> {
+    let (own, other) = tokio::try_join!(fetch_certificate(primary, deadline), fetch_certificate(standby, deadline))?;
+    // The comparison of the settings names a standby with `ssl = off`.
+    Ok(Certificates { primary: own.filter(|_| other.is_some()), standby: other })
 }
 
 /// Returns a finding for each host of a subscription, or of a foreign server in a database that has clients. The

@@ -11,12 +11,15 @@ use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
 
-use super::description::{Harm, Objection};
+use super::description::{Comparison, Harm, Objection};
+use super::{CLIENT_BESIDE_STANDBY, COMPARED};
 use crate::sdk::action::phases::run_blocking;
 use crate::sdk::clients::Clients;
 use crate::sdk::config::SecretText;
+use crate::sdk::failure::one_line;
 use crate::sdk::hex;
 use crate::sdk::host::private_file;
+use model::Finding;
 
 const MAX_CLIENTS: usize = 256;
 /// A client is forgotten after this many days without a session. A weekly job is still known.
@@ -82,6 +85,46 @@ pub(crate) fn refusal(user: &str, text: String) -> Objection {
 /// Returns the objection that the standby may refuse a login.
 pub(crate) fn doubt(user: &str, text: String) -> Objection {
     Objection { harm: None, ..refusal(user, text) }
+}
+
+/// The sessions that a primary has now.
+#[derive(Default)]
+pub(crate) struct Sessions {
+    pub(crate) clients: Vec<Client>,
+    /// Those of the clients that only monitor the server.
+    pub(crate) monitors: Vec<Client>,
+    /// The addresses of the primary and of its standby.
+    pub(crate) servers: Option<(IpAddr, IpAddr)>,
+}
+
+impl Sessions {
+    /// Returns a finding for each user that logs in from the standby's network.
+    ///
+    /// That is the standby region's application. It would outlive the primary, and its health check passes until then
+    /// even if it has no other address of the database. The daemon knows whether a move changes a name for it.
+    pub(crate) fn beside_standby(&self, comparison: &Comparison<'_>) -> Vec<Finding> {
+        let Some((primary, standby)) = self.servers else { return Vec::new() };
+        let mut by_user = BTreeMap::new();
+        for client in self.clients.iter().filter(|client| !client.origin.is_local() && !self.monitors.contains(client))
+        {
+            if matches!(client.origin, Origin::Address(address) if is_beside(address, standby, primary)) {
+                by_user.entry(one_line(&client.user)).or_insert(&client.origin);
+            }
+        }
+        let finding = |(user, origin): (String, &Origin)| {
+            Finding::ready(format!("{} (client {user} from {origin})", comparison.subject), comparison.aspect)
+                .with_measurement(CLIENT_BESIDE_STANDBY, user)
+                .with_measurement(COMPARED, "1 value")
+        };
+        by_user.into_iter().take(MAX_CLIENTS).map(finding).collect()
+    }
+}
+
+/// True if the address is that of `server`, or lies with it in a network of a usual size that the `other` is not in.
+fn is_beside(address: IpAddr, server: IpAddr, other: IpAddr) -> bool {
+    let sizes = if server.is_ipv4() { [16, 24, 32] } else { [56, 64, 128] };
+    let networks = sizes.map(|bits| Network { address: server, bits });
+    networks.iter().any(|network| network.contains(address) && !network.contains(other))
 }
 
 /// Each client with the day on which it was last seen.
@@ -151,6 +194,14 @@ impl Network {
             IpAddr::V4(own) => Self { address: IpAddr::V4((own.to_bits() & !0xff).into()), bits: 24 },
             IpAddr::V6(own) => Self { address: IpAddr::V6((own.to_bits() >> 64 << 64).into()), bits: 64 },
         }
+    }
+
+    /// True for a subnet that has the primary and not its standby. Whoever logs in from it is lost with the primary.
+    pub(crate) fn is_only_of_primary(self, (primary, standby): (&Site, &Site)) -> bool {
+        let is_subnet = self.bits < if self.address.is_ipv4() { 32 } else { 128 };
+        let servers = primary.address.zip(standby.address);
+        is_subnet
+            && servers.is_some_and(|(own, other)| !own.is_loopback() && self.contains(own) && !self.contains(other))
     }
 
     pub(crate) fn contains(self, address: IpAddr) -> bool {
@@ -238,6 +289,28 @@ mod tests {
         assert_eq!(update_file(&file, Vec::new(), 9), [(client("web", "10.1.1.7"), 8)]);
         let many = (0..1000).map(|number| client(&format!("user{number}"), "10.1.1.1"));
         assert_eq!(update_file(&file, many.collect(), 9).len(), MAX_CLIENTS);
+    }
+
+    #[test]
+    fn only_an_application_in_the_network_of_the_standby_is_named() {
+        let comparison = Comparison { subject: "db", aspect: model::Aspect::Matches, impact_of: |_| unreachable!() };
+        for (from, primary, standby, is_named) in [
+            ("10.2.7.7", "10.1.0.5", "10.2.0.5", true),
+            ("10.9.2.7", "10.9.1.5", "10.9.2.5", true),
+            ("10.9.1.6", "10.9.1.5", "10.9.1.6", true),
+            ("10.9.1.7", "10.9.1.5", "10.9.1.6", false),
+            ("10.3.0.7", "10.1.0.5", "10.2.0.5", false),
+            ("10.1.0.7", "10.1.0.5", "10.2.0.5", false),
+            ("10.1.0.5", "10.1.0.5", "10.1.0.5", false),
+            ("127.0.0.2", "127.0.0.1", "127.0.0.2", false),
+        ] {
+            let sessions = Sessions {
+                clients: vec![client("web", from), client("exporter", from)],
+                monitors: vec![client("exporter", from)],
+                servers: primary.parse().ok().zip(standby.parse().ok()),
+            };
+            assert_eq!(sessions.beside_standby(&comparison).len(), usize::from(is_named), "{from}, {standby}");
+        }
     }
 
     #[test]

@@ -9,6 +9,7 @@ pub mod database;
 pub(crate) mod description;
 pub(crate) mod logins;
 pub mod reachability;
+pub(crate) mod server_certificate;
 pub(crate) mod workload;
 
 use std::time::Duration;
@@ -49,6 +50,12 @@ pub const HARMLESS: &str = "on the primary";
 /// The measurement of a host to which a database itself connects.
 #[doc(hidden)]
 pub const NEEDS_HOST: &str = "connects to";
+/// The measurement that names a client of the primary which runs in the standby's network.
+#[doc(hidden)]
+pub const CLIENT_BESIDE_STANDBY: &str = "client in the standby's network";
+/// The measurements that list the DNS names for which the certificates of two servers are valid, separated by spaces.
+#[doc(hidden)]
+pub const CERTIFIED_NAMES: [&str; 2] = ["names of the primary", "names of the standby"];
 /// The name under which a disk that is too small for a copy of its database is accepted.
 #[doc(hidden)]
 pub const ROOM_FOR_COPY: &str = "room_for_copy";
