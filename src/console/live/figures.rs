@@ -164,11 +164,22 @@ fn recovery(cx: &Inputs<'_>) -> Figure {
 
 fn last_drill(cx: &Inputs<'_>) -> Figure {
     const LABEL: &str = "Last drill";
-    let Some(evidence) = &cx.snapshot.evidence else { return figure(LABEL, Tone::Plain, "Not known", "see Drills") };
-    let rows =
-        || evidence.rows.iter().filter(|row| cx.shows(None, cx.fleet.of_scenario(&row.scenario).map(|s| s.name)));
+    let evidence = cx.snapshot.evidence.as_ref();
+    let all_rows = || evidence.into_iter().flat_map(|evidence| &evidence.rows);
+    let rows = || all_rows().filter(|row| cx.shows(None, cx.fleet.of_scenario(&row.scenario).map(|s| s.name)));
     let overdue = rows().filter(|row| matches!(row.verdict, Compliance::Overdue { .. })).count();
-    let Some(drill) = rows().filter_map(|row| row.last_drill.as_ref()).max_by_key(|drill| drill.at) else {
+    let drill = rows().filter_map(|row| row.last_drill.as_ref()).max_by_key(|drill| drill.at);
+    let placements = cx.services.iter().filter_map(|service| service.placement);
+    let moved_at = placements.filter(|own| own.moved_by.is_some()).filter_map(|own| own.since).max();
+    // A real move rehearses the plan too. A drill that has failed or is overdue still needs somebody.
+    let is_newest = |at: &WallTime| drill.is_none_or(|drill| drill.verdict == DrillVerdict::Passed && drill.at < *at);
+    if let Some(at) = moved_at.filter(is_newest).filter(|_| overdue == 0) {
+        return figure(LABEL, Tone::Good, "A real move", cx.format_clock(at));
+    }
+    if evidence.is_none() {
+        return figure(LABEL, Tone::Plain, "Not known", "see Drills");
+    }
+    let Some(drill) = drill else {
         return figure(LABEL, Tone::Warn, "None yet", "recovery is not rehearsed");
     };
     let (tone, verdict) = match drill.verdict {

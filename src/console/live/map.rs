@@ -259,6 +259,9 @@ fn standby_tile(cx: &Inputs<'_>, service: &Service<'_>, region: Option<&RegionNa
     };
     let (tone, label) = match service.placement {
         Some(placement) => match placement.standbys.iter().find(|standby| Some(&standby.region) == region)?.state {
+            StandbyState::Ready if service.claims.zip(region).is_some_and(|(own, at)| own.unlike.contains(at)) => {
+                (Tone::Warn, "differs".to_owned())
+            }
             StandbyState::Ready => ready(Some(&placement.target) == region),
             state => (Tone::Warn, state.to_string()),
         },

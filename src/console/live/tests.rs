@@ -204,6 +204,14 @@ fn service_whose_primary_is_read_only_is_not_called_up() {
 }
 
 #[test]
+fn real_move_counts_as_a_rehearsal() {
+    let mut status = declared(StandbyState::Ready);
+    assert!(!text(&view(status.clone(), Role::Viewer)).contains("A real move"));
+    (status.placements[0].moved_by, status.placements[0].since) = (Some("RUN-20261101-001".into()), Some(ago(60)));
+    assert_in_order(&text(&view(status, Role::Viewer)), &["Last drill", "A real move"]);
+}
+
+#[test]
 fn forecast_starts_now_although_the_status_is_older() {
     let live = view(StatusView { at: ago(8), ..region(3) }, Role::Viewer);
     assert_in_order(&text(&live), &["in about 3 min 8 s, if approved now"]);
