@@ -2,6 +2,7 @@
 //! switched over. `fleet::two_way::campaign` is the referee.
 
 mod cloudnativepg;
+mod every_part;
 mod mysql;
 mod pairs;
 mod patroni;

@@ -9,11 +9,13 @@ use serde_json::Value;
 
 use super::BINARY;
 use fleet::aws::moto::{Fault as AwsFault, FaultKind};
+use fleet::certificates::Certificates;
 use fleet::eventually;
 use fleet::servers::dns::Dns;
 use fleet::servers::redis;
 use fleet::two_way::database::{Database, Fault, Location, REGIONS};
 use fleet::two_way::pairs::{PostgresPair, RedisPair};
+use fleet::two_way::regions::GATE;
 use fleet::two_way::{ADDRESSES, Regions, TIMEOUT, Testbed, route53_part};
 
 /// Each setting that a reload changes, with another value that it can have.
@@ -36,7 +38,7 @@ async fn start(database: Box<dyn Database>) -> Result<Testbed> {
 }
 
 /// Opens a port on the addresses of both regions, as their applications would, and names it.
-async fn name_open_port(testbed: &Testbed) -> Result<()> {
+pub(super) async fn name_open_port(testbed: &Testbed) -> Result<()> {
     let mut port = 0;
     for address in ADDRESSES {
         let listener = tokio::net::TcpListener::bind((address, port)).await?;
@@ -54,7 +56,7 @@ async fn check(testbed: &Testbed) -> Result<(String, String)> {
     Ok((text.split_whitespace().collect::<Vec<_>>().join(" "), findings))
 }
 
-async fn expect_claim(testbed: &Testbed, expected: &str) -> Result<String> {
+pub(super) async fn expect_claim(testbed: &Testbed, expected: &str) -> Result<String> {
     eventually(TIMEOUT, expected, async || {
         let (claims, _) = check(testbed).await?;
         ensure!(claims.contains(expected), "{claims}");
@@ -164,6 +166,89 @@ async fn name_server_is_proved_by_a_write_once_the_daemon_may_act() -> Result<()
     expect_claim(&testbed, "yes, not proved").await?;
     assert_eq!(dns.dig("api.shop.example", "A").await?, ["127.0.1.1"]);
     Ok(())
+}
+
+/// Does what a guide asks for beside the service: it names the daemon's place, and tests the receiver.
+pub(super) async fn finish_setup(testbed: &Testbed) -> Result<()> {
+    testbed.edit_config("mode = \"auto\"", "mode = \"auto\"\nfailure_domain = \"elsewhere\"")?;
+    testbed.output(&["reload"]).await?;
+    testbed.output(&["notify", "test", "--resolve-after", "0s"]).await.map(drop)
+}
+
+/// Waits until all five claims are proved, and returns them.
+pub(super) async fn expect_plain_yes(testbed: &Testbed) -> Result<String> {
+    let active = REGIONS[testbed.regions.active];
+    expect_claim(testbed, &format!("shop {active} yes us-")).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn move_proves_a_step_of_the_owner_until_its_settings_change() -> Result<()> {
+    let database = Box::new(RedisPair::start_durable().await?);
+    let mut testbed = Testbed::start_with(BINARY, database, Vec::new(), |own| own.gate.clone() + &own.chat).await?;
+    name_open_port(&testbed).await?;
+    finish_setup(&testbed).await?;
+    let unproved = "It could act: not proved: gate:";
+    let claims = expect_claim(&testbed, unproved).await?;
+    ensure!(claims.contains("`failoverd switchover shop --to us-west-2` would prove it"), "{claims}");
+
+    testbed.switch_over().await?;
+    testbed.switch_over().await?;
+    ensure!(expect_plain_yes(&testbed).await?.contains(" has done gate"));
+    testbed.daemon.shut_down().await?;
+    testbed.restart_daemon(None)?;
+    testbed.wait_until_protected().await?;
+    expect_plain_yes(&testbed).await?;
+
+    testbed.edit_config(GATE, "/another")?;
+    testbed.output(&["reload"]).await?;
+    expect_claim(&testbed, unproved).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn routine_work_leaves_a_plain_yes_and_a_foreign_server_in_the_region_does_not() -> Result<()> {
+    let mut testbed = start(Box::new(PostgresPair::start(BINARY.as_ref()).await?)).await?;
+    finish_setup(&testbed).await?;
+    expect_plain_yes(&testbed).await?;
+    let sizes =
+        ["shared_buffers = '32MB'", "work_mem = '9MB'", "effective_cache_size = '3GB'", "random_page_cost = 1.1"];
+    for size in sizes {
+        sql(&testbed, 1, &[&format!("ALTER SYSTEM SET {size}")]).await?;
+    }
+    sql(&testbed, 0, &["CREATE ROLE web LOGIN PASSWORD 'old'", "ALTER ROLE web PASSWORD 'new'"]).await?;
+    testbed.regions.database.kill(1).await?;
+    testbed.regions.database.restart(1).await?;
+    testbed.wait_until_protected().await?;
+    ensure!(expect_plain_yes(&testbed).await?.contains("work_mem is"), "a harmless difference is shown");
+
+    let create = "CREATE SERVER ledger FOREIGN DATA WRAPPER postgres_fdw OPTIONS (host 'ledger.shop.example')";
+    sql(&testbed, 0, &["CREATE EXTENSION postgres_fdw", create]).await?;
+    expect_claim(&testbed, "connects to ledger.shop.example, whose region is unknown").await?;
+    for (region, expected) in [(REGIONS[0], "like the primary: broken"), (REGIONS[1], "like the primary: proved")] {
+        let host = format!("ALTER SERVER ledger OPTIONS (SET host 'ledger.{region}.shop.example')");
+        sql(&testbed, 0, &[&host]).await?;
+        expect_claim(&testbed, expected).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn redis_replica_needs_a_certificate_of_the_same_authority() -> Result<()> {
+    let testbed = start(Box::new(RedisPair::start_durable().await?)).await?;
+    let [own, other] = ["own", "other"].map(|name| Certificates::create(&testbed.regions.dir().join(name)));
+    let (own, other) = (own?, other?);
+    let offer_tls = async |region: usize, authority: &Certificates| {
+        let url = testbed.regions.database.urls(region, Location::Inside).remove(0);
+        let [ca, certificate, key] = authority.files("dr").map(|path| path.display().to_string());
+        let port = fleet::port()?.to_string();
+        let files = ["tls-ca-cert-file", &ca, "tls-cert-file", &certificate, "tls-key-file", &key];
+        redis::call::<()>(&url, &[&["CONFIG", "SET", "tls-port", &port], &files[..]].concat()).await
+    };
+    offer_tls(0, &own).await?;
+    expect_claim(&testbed, "the primary offers TLS, and the standby does not").await?;
+    offer_tls(1, &other).await?;
+    expect_claim(&testbed, "another authority of that name there").await?;
+    offer_tls(1, &own).await?;
+    expect_claim(&testbed, "like the primary: proved").await.map(drop)
 }
 
 /// Runs statements on the PostgreSQL server of a region, and returns the first value of the last.

@@ -118,23 +118,34 @@ async fn invalid_cluster_failover_changes_nothing() -> Result<()> {
 }
 
 pub async fn setup_global() -> Result<(Moto, Arc<Clients>)> {
-    let (moto, clients) = setup_headless_global().await?;
-    add_instance_in(&moto, (WEST, "aurora-postgresql"), "shop-west", "shop-west-1").await?;
+    let moto = Moto::start().await?;
+    create_global(&moto).await?;
+    let clients = aws_clients(moto.port());
+    Ok((moto, clients))
+}
+
+/// Like [`setup_global`], on a double that runs already.
+pub async fn create_global(moto: &Moto) -> Result<()> {
+    create_headless_global(moto).await?;
+    add_instance_in(moto, (WEST, "aurora-postgresql"), "shop-west", "shop-west-1").await
+}
+
+async fn setup_headless_global() -> Result<(Moto, Arc<Clients>)> {
+    let moto = Moto::start().await?;
+    create_headless_global(&moto).await?;
+    let clients = aws_clients(moto.port());
     Ok((moto, clients))
 }
 
 /// Creates a global database whose secondary has no instance.
-async fn setup_headless_global() -> Result<(Moto, Arc<Clients>)> {
-    let moto = Moto::start().await?;
+async fn create_headless_global(moto: &Moto) -> Result<()> {
     let version = ("EngineVersion", "16.6");
     let params = [("GlobalClusterIdentifier", "world"), ("Engine", "aurora-postgresql"), version];
     moto.query("rds", EAST, "CreateGlobalCluster", &params).await?;
     let membership = ("GlobalClusterIdentifier", "world");
-    create_cluster(&moto, EAST, "shop-east", &[MASTER_USER[0], MASTER_USER[1], membership, version]).await?;
-    create_cluster(&moto, WEST, "shop-west", &[membership, version]).await?;
-    moto.set_delay("rds_global", Duration::ZERO).await?;
-    let clients = aws_clients(moto.port());
-    Ok((moto, clients))
+    create_cluster(moto, EAST, "shop-east", &[MASTER_USER[0], MASTER_USER[1], membership, version]).await?;
+    create_cluster(moto, WEST, "shop-west", &[membership, version]).await?;
+    moto.set_delay("rds_global", Duration::ZERO).await
 }
 
 fn global_action(clients: &Arc<Clients>, kind: &str, extra: Value) -> ActionUnderTest {
