@@ -371,7 +371,10 @@ def postgresql_agent(terminal: Terminal) -> None:
 
 def getting_started(terminal: Terminal) -> None:
     for block in blocks("getting-started", "sh", "console"):
-        terminal.follow(block, pasted=True)
+        if block.startswith("$ "):
+            terminal.follow(block, pasted=True)
+        else:
+            terminal.run(block)
     written = (terminal.home / "tutorial/failoverd.toml").read_text()
     has(written, *blocks("getting-started", "toml")[0].splitlines())
 
