@@ -22,6 +22,8 @@ use providers::sdk::config::values::arn::region_from_name;
 
 /// The kinds of receiver that their vendors run, outside the regions of any one customer.
 const VENDORS: [&str; 5] = ["pagerduty", "opsgenie", "jsm", "slack", "teams"];
+/// Their domains. The `eu` of `events.eu.pagerduty.com` is not a region of the service.
+const VENDOR_DOMAINS: [&str; 4] = [".pagerduty.com", ".opsgenie.com", ".atlassian.com", ".slack.com"];
 
 /// The plans to check, and the configuration needed to check them.
 #[derive(Clone, Debug)]
@@ -199,16 +201,16 @@ impl ReadinessConfig {
                 region => DependencyLocation::Region(region.into()),
             };
         }
-        let url = route.webhook.as_ref().map(|own| &own.url).or(route.alertmanager.as_ref().map(|own| &own.url));
-        let host = match (url, &route.email) {
-            (Some(url), _) => url.read().ok().and_then(|url| url_host(&url)),
-            (None, Some(email)) => Some(email.host.clone()),
-            (None, None) => {
-                let is_vendor = route.kinds().iter().any(|kind| VENDORS.contains(kind));
-                return if is_vendor { DependencyLocation::Anywhere } else { DependencyLocation::Unsaid };
-            }
+        let place = match receiver_host(route) {
+            Some(host) if VENDOR_DOMAINS.iter().any(|domain| host.ends_with(domain)) => DependencyLocation::Anywhere,
+            Some(host) => self.place_of(&host),
+            None => DependencyLocation::Unsaid,
         };
-        host.map_or(DependencyLocation::Unsaid, |host| self.place_of(&host))
+        // Mattermost takes Slack's webhooks, and a relay may stand in for any vendor. Such a host can lie in a region.
+        if place == DependencyLocation::Unsaid && route.kinds().iter().any(|kind| VENDORS.contains(kind)) {
+            return DependencyLocation::Anywhere;
+        }
+        place
     }
 
     /// Returns the service of a plan.
@@ -257,6 +259,22 @@ impl ReadinessConfig {
         }
         dependency
     }
+}
+
+/// Returns the host that the configuration or a secret names for a receiver.
+fn receiver_host(route: &NotifyRoute) -> Option<String> {
+    let url = match route {
+        NotifyRoute { email: Some(own), .. } => return Some(own.host.clone()),
+        NotifyRoute { webhook: Some(own), .. } => own.url.read().ok()?,
+        NotifyRoute { alertmanager: Some(own), .. } => own.url.read().ok()?,
+        NotifyRoute { slack: Some(own), .. } => own.webhook.as_ref().map_or(own.url.clone(), |url| url.read().ok())?,
+        NotifyRoute { pagerduty: Some(own), .. } => own.url.clone()?,
+        NotifyRoute { opsgenie: Some(own), .. } => own.url.clone()?,
+        NotifyRoute { jsm: Some(own), .. } => own.url.clone()?,
+        // The host of a Teams workflow names a region of Azure, which is not the service's.
+        _ => return None,
+    };
+    url_host(&url)
 }
 
 fn moves_traffic(plan: &Plan) -> bool {
@@ -310,4 +328,28 @@ fn probe_host(kind: &ProbeConfig<'_>) -> Option<String> {
     let host = url::Url::parse(&url).ok()?.host_str()?.to_ascii_lowercase();
     let loopback = host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback());
     (!loopback).then_some(host)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{LoadOptions, load};
+
+    #[test]
+    fn receiver_of_a_vendor_lies_in_a_region_only_if_its_host_does() {
+        let dir = tempfile::tempdir().unwrap();
+        let (file, secret) = (dir.path().join("failoverd.toml"), dir.path().join("url"));
+        let service = "[services.shop]\nregions = ['eu', 'us']\nrto = '1h'\nrpo = '1h'\n\
+            database.redis.url = 'redis://{region}.shop.example'";
+        std::fs::write(&file, format!("notify.chat.slack.webhook.file = {secret:?}\n{service}")).unwrap();
+        for (host, expected) in [
+            ("chat.eu.shop.example", DependencyLocation::Region("eu".into())),
+            ("hooks.eu.slack.com", DependencyLocation::Anywhere),
+        ] {
+            let url = format!("https://{host}/h00k-of-a-chat");
+            providers::sdk::host::private_file::replace(&secret, url.as_bytes()).unwrap();
+            let config = ReadinessConfig::from_config(&load(&LoadOptions::file_only(&file)).unwrap());
+            assert_eq!(config.receiver_places["chat"], expected, "{host}");
+        }
+    }
 }

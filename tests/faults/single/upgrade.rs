@@ -3,10 +3,11 @@
 use std::os::unix::fs::symlink;
 
 use anyhow::{Result, ensure};
-use fleet::scratch_dir;
-use fleet::two_way::database::Fault;
-use fleet::two_way::pairs::PostgresPair;
-use fleet::two_way::{TIMEOUT, Testbed};
+use fleet::servers::redis;
+use fleet::two_way::database::{Fault, Location};
+use fleet::two_way::pairs::{PostgresPair, RedisPair};
+use fleet::two_way::{Layout, TIMEOUT, Testbed};
+use fleet::{eventually, scratch_dir};
 
 use crate::faults::last_release;
 
@@ -40,4 +41,38 @@ async fn last_release_is_upgraded_with_its_agents() -> Result<()> {
     testbed.switch_over().await?;
     testbed.lose_active_region(Fault::Partition, drop).await?;
     testbed.output(&["audit", "verify"]).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make upgrade"]
+async fn last_release_is_upgraded_with_one_notice_of_what_is_not_proved() -> Result<()> {
+    let folder = scratch_dir("upgrade")?;
+    let installed = folder.path().join("failoverd");
+    symlink(last_release()?, &installed)?;
+    let others = |layout: &Layout| format!("{}{}[services.cart]\n{}\n", layout.gate, layout.chat, layout.same_database);
+    let mut testbed =
+        Testbed::start_with(&installed, Box::new(RedisPair::start_durable().await?), Vec::new(), others).await?;
+    let replica = testbed.regions.database.urls(1, Location::Inside).remove(0);
+    redis::call::<()>(&replica, &["CONFIG", "SET", "notify-keyspace-events", "KEA"]).await?;
+    let readiness = "every = \"10s\"\nports = []\naccepts = ['route53.amazonaws.com', 'sts.us-east-1.amazonaws.com']";
+    testbed.edit_config("every = \"0s\"", readiness)?;
+    testbed.edit_config("mode = \"auto\"", "mode = \"auto\"\nfailure_domain = \"elsewhere\"")?;
+    testbed.output(&["reload"]).await?;
+    eventually(TIMEOUT, "the plans to be ready", async || testbed.output(&["readiness", "--now"]).await).await?;
+
+    std::fs::remove_file(&installed)?;
+    symlink(env!("CARGO_BIN_EXE_failoverd"), &installed)?;
+    ensure!(testbed.daemon.process.terminate(TIMEOUT).await?.success());
+    testbed.regions.chat.clear_requests();
+    testbed.restart_daemon(None)?;
+    eventually(TIMEOUT * 2, "the notice", async || {
+        let notices = testbed.regions.notices();
+        ensure!(notices.iter().any(|notice| notice.to_string().contains("not proved")), "{notices:#?}");
+        Ok(())
+    })
+    .await?;
+    let notices = testbed.regions.notices();
+    ensure!(matches!(&notices[..], [only] if only["importance"] == "info"), "{notices:#?}");
+    ensure!(notices[0].to_string().contains("2 services are protected, not proved"), "{notices:#?}");
+    Ok(())
 }
