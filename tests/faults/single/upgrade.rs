@@ -10,6 +10,7 @@ use fleet::two_way::{Layout, TIMEOUT, Testbed};
 use fleet::{eventually, scratch_dir};
 
 use crate::faults::last_release;
+use crate::two_way::protection::name_open_port;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make upgrade"]
@@ -54,8 +55,8 @@ async fn last_release_is_upgraded_with_one_notice_of_what_is_not_proved() -> Res
         Testbed::start_with(&installed, Box::new(RedisPair::start_durable().await?), Vec::new(), others).await?;
     let replica = testbed.regions.database.urls(1, Location::Inside).remove(0);
     redis::call::<()>(&replica, &["CONFIG", "SET", "notify-keyspace-events", "KEA"]).await?;
-    let readiness = "every = \"10s\"\nports = []\naccepts = ['route53.amazonaws.com', 'sts.us-east-1.amazonaws.com']";
-    testbed.edit_config("every = \"0s\"", readiness)?;
+    name_open_port(&testbed).await?;
+    testbed.edit_config("every = \"0s\"", "every = \"10s\"")?;
     testbed.edit_config("mode = \"auto\"", "mode = \"auto\"\nfailure_domain = \"elsewhere\"")?;
     testbed.output(&["reload"]).await?;
     eventually(TIMEOUT, "the plans to be ready", async || testbed.output(&["readiness", "--now"]).await).await?;

@@ -6,7 +6,7 @@ mod every_part;
 mod mysql;
 mod pairs;
 mod patroni;
-mod protection;
+pub mod protection;
 mod sentinel;
 mod twin;
 

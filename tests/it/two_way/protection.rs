@@ -38,7 +38,7 @@ async fn start(database: Box<dyn Database>) -> Result<Testbed> {
 }
 
 /// Opens a port on the addresses of both regions, as their applications would, and names it.
-pub(super) async fn name_open_port(testbed: &Testbed) -> Result<()> {
+pub async fn name_open_port(testbed: &Testbed) -> Result<()> {
     let mut port = 0;
     for address in ADDRESSES {
         let listener = tokio::net::TcpListener::bind((address, port)).await?;
