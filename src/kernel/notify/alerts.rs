@@ -14,8 +14,7 @@ use crate::model::{
 use crate::notify::duties::open_duties;
 use crate::notify::escalation::is_escalating;
 use crate::notify::inputs::NotifyInputs;
-use crate::notify::notices::about;
-use crate::notify::notices::build_notice;
+use crate::notify::notices::{about, build_notice, failed_region};
 use crate::notify::public_status::{open_outages, outage_notices};
 use crate::notify::receivers::{incident_receivers, initial_receivers, severity_settings};
 use crate::notify::situation::{shared_event, summarize};
@@ -131,7 +130,8 @@ pub(crate) fn restate_incidents(
     for mut incidents in events.into_values() {
         incidents.sort_unstable_by_key(|incident| (is_quiet(incident), &incident.id));
         let notice = |kind, importance, incident: &Incident, fact: OutageFact<'_>| {
-            build_notice(inputs, now, kind, importance, Some(incident), fact.of(about(settings, incident)))
+            let subject = fact.of_outage(about(settings, incident), failed_region(settings, ledger, incident));
+            build_notice(inputs, now, kind, importance, Some(incident), subject)
         };
         let first = incidents[0];
         let importance = if is_quiet(first) { Importance::Info } else { Importance::Page };

@@ -17,8 +17,7 @@ use crate::model::{
 };
 use crate::notify::context::{Emitter, NotifyContext};
 use crate::notify::inputs::NotifyInputs;
-use crate::notify::notices::about;
-use crate::notify::notices::build_notice;
+use crate::notify::notices::{about, build_notice, failed_region};
 use crate::notify::public_status::update_public;
 use crate::notify::receivers::{incident_receivers, severity_settings};
 use crate::notify::situation::{incident_stage, next_update, shared_event, summarize};
@@ -44,6 +43,7 @@ pub(crate) fn escalate(cx: &mut NotifyContext<'_>, now: Now, id: &IncidentId, fl
     let incident = incident.clone();
     let name = name_to_answer(cx.journal.ledger(), &incident);
     let (id_to_answer, about) = (name.as_str(), about(cx.settings, &incident));
+    let region = failed_region(cx.settings, cx.journal.ledger(), &incident);
     for level in severity.escalate.iter().filter(|level| escalates && level.after.get() <= age) {
         if incident.told.rungs.contains(&level.after) {
             continue;
@@ -57,14 +57,14 @@ pub(crate) fn escalate(cx: &mut NotifyContext<'_>, now: Now, id: &IncidentId, fl
             continue;
         }
         let (is_answered, after) = (!awaits_response, whole_seconds(age));
-        let subject = OutageFact::Escalated { id: id_to_answer, is_answered, after, to: &to }.of(about);
+        let subject = OutageFact::Escalated { id: id_to_answer, is_answered, after, to: &to }.of_outage(about, region);
         notify_receivers(cx, now, NoticeKind::Escalated, Importance::Page, id, Some(level.routes.clone()), subject);
     }
     if let Some(within) = unanswered {
         if !cx.commit(now, JournalEntry::Unanswered { incident: id.clone(), within }) {
             return;
         }
-        let subject = OutageFact::Unanswered { id: id_to_answer, within }.of(about);
+        let subject = OutageFact::Unanswered { id: id_to_answer, within }.of_outage(about, region);
         let routes = incident_receivers(cx.settings, &cx.journal.ledger().incidents[id]);
         notify_receivers(cx, now, NoticeKind::Unanswered, Importance::Page, id, routes, subject);
     }

@@ -1,10 +1,11 @@
 //! Builds notices with the context that their receivers need.
 
 use crate::journal::state::incident::Incident;
+use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::RunLedger;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::time_format::format_clock_seconds;
-use crate::model::{Importance, Notice, NoticeKind, Now, RunId, Settings, Situation, text};
+use crate::model::{Importance, Notice, NoticeKind, Now, RegionName, RunId, Settings, Situation, text};
 use crate::notify::inputs::NotifyInputs;
 use crate::notify::receivers::{default_receivers, incident_receivers, is_customer_facing};
 use crate::notify::situation::summarize;
@@ -104,4 +105,14 @@ fn format_timeline(now: Now, incident: &Incident, run: Option<&RunLedger>) -> St
 /// Returns what the notices of an incident begin with. Its scenario may no longer be configured.
 pub(crate) fn about<'a>(settings: &'a Settings, incident: &'a Incident) -> About<'a> {
     About { severity: &incident.severity, name: settings.label(&incident.scenario) }
+}
+
+/// Returns the region in which the declared service of an incident has failed, unless it has recovered since.
+pub(crate) fn failed_region<'a>(
+    settings: &'a Settings,
+    ledger: &Ledger,
+    incident: &Incident,
+) -> Option<&'a RegionName> {
+    let direction = settings.scenario(&incident.scenario)?.declared_direction()?;
+    incident.recovered_at(ledger.newest_run_of(incident)).is_none().then_some(&direction.from)
 }

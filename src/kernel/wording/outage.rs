@@ -160,6 +160,13 @@ pub(crate) enum OutageFact<'a> {
 }
 
 impl OutageFact<'_> {
+    /// Like [`Self::of`], for a page that may be the first that its reader gets. It says first that the service is down
+    /// in `region`.
+    pub(crate) fn of_outage(&self, about: About<'_>, region: Option<&RegionName>) -> Headline {
+        let name = format!("{}{}", about.name, optional(" is down in ", region, ""));
+        self.of(About { name: &name, ..about })
+    }
+
     pub(crate) fn of<'a>(&self, about: impl Into<About<'a>>) -> Headline {
         let about = about.into();
         let extent_of = |extent: Option<&Extent>| optional("; ", extent, "");
