@@ -1,33 +1,14 @@
 //! Gauges for the state, protection and objectives of services, and for the scorecard of alert-only mode.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 
 use super::daemon::waits_for_operator;
 use super::declarations::StatusGauges;
 use super::values::{gauge_value, unix_seconds};
 use kernel::model::{Decision, Grade, HoldReason, ServiceName};
+use kernel::report::service_status::ServiceStatuses;
 use kernel::report::view::{ScenarioView, StatusView};
 use kernel::wording::names::{Generated, PlanNames, run_titles};
-
-fn is_down(scenario: &ScenarioView) -> bool {
-    scenario.incident.is_some() && scenario.recovered.is_none()
-}
-
-/// Returns the scenario that stands for each service: one that is down, or else the one that would fail it over.
-fn leading_scenarios(view: &StatusView) -> BTreeMap<&ServiceName, &ScenarioView> {
-    let mut leading: BTreeMap<&ServiceName, &ScenarioView> = BTreeMap::new();
-    for scenario in &view.scenarios {
-        let Some(service) = &scenario.service else { continue };
-        let chosen = view.placement(service).map(|placement| &placement.scenario);
-        let rank =
-            |own: &ScenarioView| (is_down(own), needs_decision(own), chosen == Some(&own.name), own.plan.is_some());
-        let best = leading.entry(service).or_insert(scenario);
-        if rank(scenario) > rank(best) {
-            *best = scenario;
-        }
-    }
-    leading
-}
 
 fn needs_decision(scenario: &ScenarioView) -> bool {
     matches!(
@@ -43,10 +24,12 @@ fn update_states(gauges: &StatusGauges, view: &StatusView) {
     let recoveries: HashMap<_, _> = view.budgets.iter().map(|budget| (&budget.scenario, budget.total)).collect();
     let unanswered: HashSet<_> =
         view.escalations.iter().filter(|own| own.unanswered).map(|own| &own.scenario).collect();
-    for (service, scenario) in leading_scenarios(view) {
-        let labels = [service.as_str(), scenario.region.as_ref().map_or("", |region| region.as_str())];
-        gauges.service_down.with_label_values(&labels).set(i64::from(is_down(scenario)));
-        gauges.service_two_primaries.with_label_values(&labels[..1]).set(0);
+    for status in ServiceStatuses::of(view).all.iter().filter(|status| status.scenario.service.is_some()) {
+        let (scenario, outage) = (status.scenario, status.outage);
+        let region = outage.map_or(scenario.region.as_ref().map(|region| region.as_str()), |outage| outage.region);
+        let labels = [status.name, region.unwrap_or_default()];
+        gauges.service_down.with_label_values(&labels).set(i64::from(status.is_down()));
+        gauges.service_two_primaries.with_label_values(&labels[..1]).set(i64::from(status.has_two_primaries));
         for (gauge, duration) in [
             (&gauges.service_rto_seconds, Some(scenario.rto)),
             (&gauges.service_recovery_seconds, recoveries.get(&scenario.name).copied()),
@@ -56,20 +39,17 @@ fn update_states(gauges: &StatusGauges, view: &StatusView) {
             duration.inspect(|duration| gauge.with_label_values(&labels[..1]).set(duration.get().as_secs_f64()));
         }
         for (gauge, time) in [
-            (&gauges.service_deadline_timestamp_seconds, scenario.deadline.filter(|_| is_down(scenario))),
+            (&gauges.service_deadline_timestamp_seconds, outage.and_then(|outage| outage.deadline)),
             (&gauges.service_decide_by_timestamp_seconds, scenario.decide_by.filter(|_| needs_decision(scenario))),
         ] {
             time.inspect(|time| gauge.with_label_values(&labels).set(unix_seconds(*time)));
         }
-        if is_down(scenario) && unanswered.contains(&scenario.name) {
+        if status.is_down() && unanswered.contains(&scenario.name) {
             gauges.service_response_overdue.with_label_values(&labels).set(1);
         }
     }
     for (scenario, service) in view.scenarios.iter().filter_map(|own| Some((own, own.service.as_ref()?.as_str()))) {
         gauges.scenario_info.with_label_values(&[scenario.name.as_str(), service]).set(1);
-        if scenario.two_primaries.is_some() {
-            gauges.service_two_primaries.with_label_values(&[service]).set(1);
-        }
     }
 }
 

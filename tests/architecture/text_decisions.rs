@@ -85,6 +85,7 @@ const READERS: [(&str, &[&str]); 7] = [
             "report::incident::summary",
             "report::view::probe::has_cause",
             "report::view::probe::health_for_its_role",
+            "report::run_schedule",
             "report::view::stopped",
         ],
     ),

@@ -7,7 +7,7 @@ use kernel::model::time_format::format_whole_seconds;
 use kernel::report::view::{ClaimState, ClaimView};
 
 pub(super) fn lines(cx: &Inputs<'_>) -> Vec<Line> {
-    let is_busy = |service: &&Service<'_>| service.is_down || service.active_run().is_some();
+    let is_busy = |service: &&Service<'_>| service.is_down() || service.active_run().is_some();
     if cx.target.incident.is_some() || cx.target.is_wall() || cx.services.iter().any(is_busy) {
         return Vec::new();
     }

@@ -11,6 +11,8 @@ use super::inputs::{Inputs, names};
 use kernel::model::time_format::{format_span, format_whole_seconds};
 use kernel::model::{Decision, DrillVerdict, HoldReason, HumanDuration, Mode, ScenarioName, WallTime};
 use kernel::report::matrix::Compliance;
+use kernel::report::outage_text::describe_holdup;
+use kernel::report::service_status::Activity;
 
 #[derive(Serialize)]
 pub(super) struct Figure {
@@ -60,8 +62,12 @@ pub(super) fn in_outage(cx: &Inputs<'_>, down: &[&Service<'_>], is_asking: bool)
         }
         None => {
             let held: Vec<_> = down.iter().copied().filter(|service| service.state <= State::Blocked).collect();
+            let holdup = down.iter().find_map(|service| match service.activity {
+                Activity::HeldUp(_, step) => Some(format!("{}: {}", service.name, describe_holdup(step, cx.now))),
+                _ => None,
+            });
             let note = match held.len() {
-                0 => "it cannot be predicted yet".to_owned(),
+                0 => holdup.unwrap_or_else(|| "it cannot be predicted yet".to_owned()),
                 _ => format!("waiting for an operator: {}", format_services(&names(&held))),
             };
             figure("All back", Tone::Warn, "Not known", note)
@@ -71,7 +77,7 @@ pub(super) fn in_outage(cx: &Inputs<'_>, down: &[&Service<'_>], is_asking: bool)
         figure("Down", Tone::Bad, format!("{} of {}", down.len(), cx.services.len()), severities.join(", ")),
         back,
     ];
-    let deadlines = || down.iter().filter_map(|service| Some((service.outage()?.1, service)));
+    let deadlines = || down.iter().filter_map(|service| Some((service.rto_period()?.1, service)));
     if let Some((deadline, first)) = deadlines().min_by_key(|(deadline, _)| *deadline) {
         let late = deadlines().filter(|(at, service)| service.expected_back.unwrap_or(cx.now) > *at).count();
         let value = match deadline >= cx.now {
@@ -90,7 +96,7 @@ pub(super) fn in_outage(cx: &Inputs<'_>, down: &[&Service<'_>], is_asking: bool)
 /// Returns the predicted loss of the service that is closest to its RPO.
 pub(super) fn loss(label: &'static str, services: &[&Service<'_>]) -> Figure {
     let measured = services.iter().filter_map(|service| {
-        let of_run = if service.is_down { service.active_run().and_then(|run| run.predicted_loss) } else { None };
+        let of_run = if service.is_down() { service.active_run().and_then(|run| run.predicted_loss) } else { None };
         Some((service.name, of_run.or(service.scenario.predicted_loss), service.scenario.rpo?))
     });
     let share = |(_, lag, rpo): &(&str, Option<HumanDuration>, HumanDuration)| {

@@ -12,12 +12,11 @@ const MAX_ITEMS: usize = 3;
 
 pub(super) fn headline(cx: &Inputs<'_>) -> (Tone, String) {
     let down = cx.down_services();
-    if let Some(start) = down.iter().filter_map(|service| service.outage()).map(|(start, _)| start).min() {
+    if let Some(start) = down.iter().filter_map(|service| service.rto_period()).map(|(start, _)| start).min() {
         let since = format!("DOWN since {} ({})", cx.format_clock(start), format_whole_seconds(cx.now.since(start)));
         let subject = format_services(&names(&down));
-        // A service whose roles have already changed is down in the region that it is leaving.
-        let lost = down.iter().filter(|service| service.scenario.incident.is_some());
-        let text = match (common_value(lost.map(|service| service.scenario.region.as_ref())), down.len()) {
+        let regions = down.iter().filter_map(|service| service.outage).map(|outage| outage.region);
+        let text = match (common_value(regions), down.len()) {
             (Some(region), 1) => format!("{subject} is {since} in {region}."),
             (Some(region), _) => format!("{region} is {since}: {subject}."),
             (None, 1) => format!("{subject} is {since}."),
@@ -120,7 +119,7 @@ fn switchover_sentence(cx: &Inputs<'_>) -> Option<String> {
 
 fn failed_over_sentence(cx: &Inputs<'_>) -> Option<String> {
     let moved: Vec<&Service<'_>> =
-        cx.services.iter().copied().filter(|service| service.moved.is_some() && !service.is_down).collect();
+        cx.services.iter().copied().filter(|service| service.moved.is_some() && !service.is_down()).collect();
     let since = moved.iter().filter_map(|service| service.moved).max()?;
     let region =
         common_value(moved.iter().map(|service| service.region)).map_or("the backup", |region| region.as_str());

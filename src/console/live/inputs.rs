@@ -64,7 +64,7 @@ impl<'a> Inputs<'a> {
         let names: HashSet<&str> = members.iter().map(|member| member.service.as_str()).collect();
         let is_shown = |service: &&Service<'a>| {
             let is_of_event = |incidents: &HashSet<&IncidentId>| match &service.scenario.incident {
-                Some(id) if service.is_down => incidents.contains(id),
+                Some(id) if service.is_down() => incidents.contains(id),
                 _ => names.contains(service.name),
             };
             target.service.as_ref().is_none_or(|name| name.as_str() == service.name)
@@ -104,7 +104,7 @@ impl<'a> Inputs<'a> {
     }
 
     pub(super) fn down_services(&self) -> Vec<&'a Service<'a>> {
-        self.services.iter().copied().filter(|service| service.is_down).collect()
+        self.services.iter().copied().filter(|service| service.is_down()).collect()
     }
 
     /// Returns the sentence on the services that cannot recover before this one, after a space.

@@ -38,7 +38,7 @@ fn matches(service: &Service<'_>, word: &str) -> bool {
     contains(service.name)
         || service.region.is_some_and(|region| contains(region.as_str()))
         || service.state.label().split([' ', ',']).any(|label| label == word)
-        || (service.is_down && word == "down")
+        || (service.is_down() && word == "down")
         || (service.unprotected.is_some() && word == "unprotected")
         || service.scenario.severity.0.eq_ignore_ascii_case(word)
 }
@@ -75,7 +75,7 @@ fn row(cx: &Inputs<'_>, service: &Service<'_>, times: &RecoveryTimes<'_>) -> Row
     let detail = match (&scenario.decision, service.expected_back) {
         (Some(Decision::Hold(reason)), _) if service.state == State::Blocked => reason.to_string(),
         (_, Some(at)) => format!("expected back at {}", cx.format_clock(at)),
-        _ if service.is_down => String::new(),
+        _ if service.is_down() => String::new(),
         _ => {
             let unproved = service.unproved().map(|claim| &claim.evidence);
             service.unprotected.map(|unprotected| &unprotected.detail).or(unproved).cloned().unwrap_or_default()

@@ -24,7 +24,7 @@ pub(super) fn lines(cx: &Inputs<'_>) -> Vec<Line> {
     if cx.viewer.link.is_some() || cx.target.is_wall() {
         return Vec::new();
     }
-    let up = cx.services.iter().filter(|service| !service.is_down);
+    let up = cx.services.iter().filter(|service| !service.is_down());
     let placed: Vec<Placed<'_>> = up.filter_map(|service| Some((*service, service.placement?))).collect();
     let unready = cx.status.readiness.iter().filter(|plan| matches!(plan.verdict, Readiness::NotReady { .. }));
     let unready: HashSet<&PlanName> = unready.map(|plan| &plan.plan).collect();
@@ -59,7 +59,7 @@ fn obstacle((service, placement): Placed<'_>, standby: &StandbyView, unready: &H
     let Some(plan) = &standby.switchover else { return Some("it has no switchover plan".into()) };
     let moving = placement.switching_to.as_ref().map(|region| format!("it is moving to {region}"));
     moving
-        .or(service.is_down.then(|| "it is down".to_owned()))
+        .or(service.is_down().then(|| "it is down".to_owned()))
         .or_else(|| blocking_guard(service, &RUN_GUARDS))
         .or_else(|| placement.conflict.clone())
         .or_else(|| if standby.region == placement.target { blocking_guard(service, &TARGET_GUARDS) } else { None })

@@ -214,7 +214,7 @@ pub(super) fn blocked(cx: &Inputs<'_>) -> Vec<Line> {
 
 /// Returns the reasons that services could not be failed over now. An outage on the page has priority.
 pub(super) fn unprotected(cx: &Inputs<'_>) -> Vec<Line> {
-    let is_quiet = cx.target.incident.is_none() && cx.services.iter().all(|service| !service.is_down);
+    let is_quiet = cx.target.incident.is_none() && cx.services.iter().all(|service| !service.is_down());
     if !is_quiet {
         return Vec::new();
     }

@@ -15,7 +15,7 @@ pub(super) fn lines(cx: &Inputs<'_>) -> Vec<Line> {
 fn line(cx: &Inputs<'_>, service: &Service<'_>) -> Option<Line> {
     let (name, placement) = (service.name, service.placement?);
     let is_stuck = match service.state {
-        State::Stopped => service.is_down || placement.switching_to.is_some(),
+        State::Stopped => service.is_down() || placement.switching_to.is_some(),
         state => state == State::Blocked,
     };
     let choices: Vec<&ChoiceView> =

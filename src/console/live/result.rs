@@ -12,7 +12,7 @@ pub(super) fn lines(cx: &Inputs<'_>) -> Vec<Line> {
     let is_news = |service: &&Service<'_>| {
         let mut standbys = service.placement.iter().flat_map(|placement| &placement.standbys);
         let is_open = standbys.any(|standby| standby.state != StandbyState::Ready);
-        service.moved.is_some() && !service.is_down && (is_open || service.state == State::Back)
+        service.moved.is_some() && !service.is_down() && (is_open || service.state == State::Back)
     };
     let moved: Vec<&Service<'_>> = cx.services.iter().copied().filter(is_news).collect();
     let failover = |service: &&Service<'_>| {

@@ -11,7 +11,7 @@ use kernel::OperatorCommand;
 use kernel::model::{Decision, HoldReason, HumanDuration, IncidentId, ServiceName, Truth};
 use kernel::report::view::{
     ChoiceView, EventMember, EventView, MemberState, MovedView, PlacementView, RequestView, RequestedLoss,
-    RequestedService, RunView, ScenarioView, StandbyState, StandbyView, StatusView, UnreadyPlan,
+    RequestedService, RunView, ScenarioView, StandbyState, StandbyView, StatusView, StepStateView, UnreadyPlan,
 };
 
 const FIRST: &str = "INC-20260730-001";
@@ -201,6 +201,22 @@ fn service_whose_primary_is_read_only_is_not_called_up() {
     let facts = status.probes[0].facts.get_or_insert_default();
     (facts.role, facts.read_only) = (Some(kernel::model::Role::Primary), Some(true));
     assert_in_order(&text(&view(status, Role::Viewer)), &["shop takes no writes: its database is read-only."]);
+}
+
+#[test]
+fn no_time_is_promised_while_a_step_keeps_failing() {
+    let page = |failing_for: u64| {
+        let mut status = sample::failing_over();
+        for run in status.run.iter_mut().chain(&mut status.runs) {
+            run.steps.truncate(1);
+            let step = &mut run.steps[0];
+            (step.state, step.started, step.ended) = (StepStateView::Waiting, Some(ago(failing_for)), None);
+            step.detail = "a password is required".into();
+        }
+        text(&view(status, Role::Viewer))
+    };
+    assert_in_order(&page(50), &["All back", "in about"]);
+    assert_in_order(&page(70), &["All back Not known", "has not succeeded in 1 min 10 s: a password is required"]);
 }
 
 #[test]

@@ -54,7 +54,12 @@ fn exact(time: Duration) -> String {
 
 impl Script {
     /// Starts a daemon that outlives the `lost` places.
-    pub(super) fn begin<'a>(&self, model: &'a Model, lost: &[&str], read_command: CommandReader) -> History<'a> {
+    pub(in crate::simulation) fn begin<'a>(
+        &self,
+        model: &'a Model,
+        lost: &[&str],
+        read_command: CommandReader,
+    ) -> History<'a> {
         let settings = settings_for(model, &self.services, lost);
         History::judged(Player::new(model, settings, &self.events, DEFAULT_START, Setup::complete(model)), read_command)
     }

@@ -4,6 +4,7 @@ mod cases;
 mod drawn_shape;
 mod random;
 mod shapes;
+mod views;
 
 use std::path::{Path, PathBuf};
 

@@ -10,8 +10,10 @@ use crate::cli::render::time::timestamp;
 use kernel::model::response::saved_copy::SavedCopy;
 use kernel::model::time_format::{format_span, format_whole_seconds};
 use kernel::model::{HumanDuration, RegionName, ServiceName, WallTime};
+use kernel::report::outage_text::describe_outage;
 use kernel::report::protection::{Protection, Reason, Unprotected};
-use kernel::report::view::{ClaimState, ClaimView, ScenarioView, ServiceClaims, StandbyState, StandbyView, StatusView};
+use kernel::report::service_status::{ServiceStatus, ServiceStatuses};
+use kernel::report::view::{ClaimState, ClaimView, ServiceClaims, StandbyState, StandbyView, StatusView};
 
 /// On a terminal, more notes than this are summarized, so that the table stays on the screen.
 const MAX_NOTES: usize = 3;
@@ -27,6 +29,14 @@ pub(crate) struct ServiceSummary<'a> {
     regions: Vec<&'a RegionName>,
     /// The time of its last move.
     since: Option<WallTime>,
+    /// True while its customers are not served.
+    down: bool,
+    /// The sentence about that outage.
+    #[serde(skip)]
+    outage: Option<String>,
+    /// The region that a run is making the active one.
+    #[serde(skip)]
+    destination: Option<&'a str>,
     protected: bool,
     unprotected: Option<&'a Unprotected>,
     /// The five claims that make up its protection.
@@ -68,23 +78,14 @@ pub(crate) fn summarize_services<'a>(
         let age = HumanDuration::secs(view.at.since(copy.saved_at).as_secs());
         saved_copies.entry(&copy.service).or_default().push(AgedCopy { copy, age });
     }
-    let mut scenarios: HashMap<&ServiceName, &ScenarioView> = HashMap::new();
-    for scenario in &view.scenarios {
-        let Some(service) = &scenario.service else { continue };
-        let chosen = scenarios.entry(service).or_insert(scenario);
-        let is_target = view.placement(service).is_some_and(|placement| placement.scenario == scenario.name);
-        if is_target || (chosen.plan.is_none() && scenario.plan.is_some()) {
-            *chosen = scenario;
-        }
-    }
+    let statuses = ServiceStatuses::of(view);
     let budgets: HashMap<_, _> = view.budgets.iter().map(|budget| (&budget.scenario, budget.total)).collect();
     let moves: HashMap<_, _> = view.moved.iter().map(|moved| (&moved.service, moved)).collect();
     let serving = serving_regions(view);
     let summaries = view.protection.iter().map(|Protection { service, unprotected }| {
-        let (placement, scenario, moved) =
-            (view.placement(service), scenarios.get(service).copied(), moves.get(service).copied());
-        let watched =
-            moved.map_or(scenario.and_then(|scenario| scenario.region.as_ref()), |moved| moved.region.as_ref());
+        let status = statuses.get(service.as_str());
+        let (placement, moved) = (view.placement(service), moves.get(service).copied());
+        let scenario = status.map(|status| status.scenario);
         let failover = if moved.is_none() { scenario } else { None };
         let claims = ServiceClaims::find(claims, service.as_str());
         ServiceSummary {
@@ -92,11 +93,10 @@ pub(crate) fn summarize_services<'a>(
             claims: claims.map_or(&[], |own| &own.claims),
             unlike: claims.map_or(&[], |own| &own.unlike),
             unproved: claims.and_then(ServiceClaims::describe_unproved).filter(|_| unprotected.is_none()),
-            region: if serving.contains_key(service) {
-                None
-            } else {
-                placement.map(|placement| &placement.active).or(watched)
-            },
+            down: status.is_some_and(ServiceStatus::is_down),
+            outage: status.and_then(|status| describe_outage(status, view.at)),
+            destination: status.and_then(ServiceStatus::destination),
+            region: if serving.contains_key(service) { None } else { status.and_then(|status| status.region) },
             regions: serving.get(service).cloned().unwrap_or_default(),
             since: placement.and_then(|placement| placement.since).or(moved.map(|moved| moved.since)),
             protected: unprotected.is_none(),
@@ -138,9 +138,13 @@ pub(crate) fn render_services(services: &[ServiceSummary<'_>], now: WallTime, st
         return "No service is configured.\n".into();
     }
     let mut table = style.table(&["SERVICE", "RUNS IN", "PROTECTED", "STANDBY", "RECOVERY", "RTO", "LOSS", "RPO"]);
-    let mut notes = Vec::new();
-    let unprotected: Vec<_> =
-        services.iter().filter_map(|summary| Some((summary.service, summary.unprotected?))).collect();
+    let mut notes: Vec<String> = services.iter().filter_map(|summary| summary.outage.clone()).collect();
+    if style.width.is_some() && notes.len() > MAX_NOTES {
+        notes = vec![format!("{} services are DOWN: `failoverd status` says what is being done", notes.len())];
+    }
+    // Of a service that is down, it only matters how it comes back.
+    let up = || services.iter().filter(|summary| !summary.down);
+    let unprotected: Vec<_> = up().filter_map(|summary| Some((summary.service, summary.unprotected?))).collect();
     if let Some((first, why)) = unprotected.first()
         && style.width.is_some()
         && unprotected.len() > MAX_NOTES
@@ -152,7 +156,7 @@ pub(crate) fn render_services(services: &[ServiceSummary<'_>], now: WallTime, st
             format!("{count} services are unprotected. For the reason: `failoverd services {first}`")
         });
     }
-    let unproved: Vec<_> = services.iter().filter(|summary| summary.unproved.is_some()).collect();
+    let unproved: Vec<_> = up().filter(|summary| summary.unproved.is_some()).collect();
     if unproved.len() > MAX_NOTES {
         notes.push(format!("{} are protected, not proved: `failoverd services SERVICE` says why", unproved.len()));
     } else {
@@ -160,6 +164,7 @@ pub(crate) fn render_services(services: &[ServiceSummary<'_>], now: WallTime, st
     }
     for summary in services {
         let standbys = summary.standbys.iter().map(|standby| match standby.state {
+            _ if summary.destination == Some(standby.region.as_str()) => format!("{} (taking over)", standby.region),
             StandbyState::Ready if summary.unlike.contains(&standby.region) => format!("{} (differs)", standby.region),
             state => format!("{} ({state})", standby.region),
         });
@@ -176,6 +181,7 @@ pub(crate) fn render_services(services: &[ServiceSummary<'_>], now: WallTime, st
             style.cell(Tone::Head, summary.service.as_str()),
             style.cell(Tone::Plain, if regions.is_empty() { "-".to_owned() } else { regions.join(", ") }),
             match summary.unprotected.map(|why| why.reason) {
+                _ if summary.down => style.cell(Tone::Bad, "DOWN"),
                 None if summary.unproved.is_some() => style.cell(Tone::Plain, "yes, not proved"),
                 None => style.cell(Tone::Good, "yes"),
                 Some(Reason::AlertOnly) => style.cell(Tone::Warn, "would be"),
@@ -188,7 +194,7 @@ pub(crate) fn render_services(services: &[ServiceSummary<'_>], now: WallTime, st
             style.cell(Tone::Plain, objective(summary.rpo)),
         ]);
         let service = summary.service;
-        if style.width.is_none() || unprotected.len() <= MAX_NOTES {
+        if !summary.down && (style.width.is_none() || unprotected.len() <= MAX_NOTES) {
             notes.extend(summary.unprotected.map(|why| format!("{service} is unprotected: {}", why.detail)));
         }
         notes.extend(summary.switching_to.map(|to| format!("{service} is being switched over to {to}")));

@@ -13,6 +13,7 @@ use crate::cli::render::time::{format_span, format_whole_seconds, relative, time
 use kernel::model::{Decision, Facts, Health, HoldReason, Readiness, Role, Truth, WallTime, time_format};
 use kernel::report::protection::Protection;
 use kernel::report::request_text::list_names;
+use kernel::report::service_status::ServiceStatuses;
 use kernel::report::view::{ProbeView, ScenarioView, ServiceClaims, StatusView};
 use kernel::wording::holds::describe_hold;
 use kernel::wording::names::PlanNames;
@@ -114,8 +115,8 @@ fn render_protection(view: &StatusView, claims: &[ServiceClaims], style: &Style,
         (services, count) => (Tone::Bad, format!("unprotected: {count} of {} services", services.len())),
     };
     // "Protected" says that a failover is possible, but beside an outage it would read as "all is well".
-    let outages = view.scenarios.iter().filter(|scenario| scenario.incident.is_some() && scenario.recovered.is_none());
-    let down = list_names(outages.filter_map(|scenario| Some(scenario.declared_service()?.as_str())));
+    let statuses = ServiceStatuses::of(view);
+    let down = list_names(statuses.down().filter(|service| service.placement.is_some()).map(|service| service.name));
     let (tone, first) = match (down.is_empty(), unprotected.is_empty()) {
         (true, _) => (tone, first),
         (false, true) => (Tone::Bad, format!("DOWN: {down}. A failover is possible.")),

@@ -1,9 +1,9 @@
 //! What is going on now. The chart counts only the runs that belong to it, since an earlier one is no progress.
 
-use super::schedule::is_clean_up;
 use crate::console::live::fleet::Service;
 use crate::console::live::inputs::Inputs;
 use kernel::model::{RegionName, RunResult, WallTime};
+use kernel::report::run_schedule::is_clean_up;
 use kernel::report::view::RunView;
 
 /// A planned run that changes the role of a region.
@@ -33,7 +33,7 @@ pub(super) enum Episode<'a> {
 
 impl<'a> Episode<'a> {
     pub(super) fn of(cx: &Inputs<'a>) -> Self {
-        let outages = cx.down_services().into_iter().filter_map(Service::outage);
+        let outages = cx.down_services().into_iter().filter_map(Service::rto_period);
         if let Some(since) = outages.map(|(start, _)| start).min() {
             return Self::Outage { since };
         }

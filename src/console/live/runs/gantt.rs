@@ -8,7 +8,6 @@ use serde::Serialize;
 
 use super::controls::{only_stopped_step, run_buttons, step_buttons};
 use super::episode::{Episode, Planned};
-use super::schedule::{Period, ScheduledStep, expected_end, is_clean_up, is_due, is_stopped, needs_operator, schedule};
 use crate::console::live::elements::{Button, Tone, round_percent};
 use crate::console::live::figures::all_back;
 use crate::console::live::fleet::{Service, State};
@@ -18,6 +17,9 @@ use crate::report::sentences::without_credentials;
 use kernel::model::time_format::{format_clock_seconds, format_span, format_whole_seconds};
 use kernel::model::{RunId, RunResult, WallTime};
 use kernel::report::part_names::{awaited_region, step_title};
+use kernel::report::run_schedule::{
+    Period, ScheduledStep, expected_end, is_clean_up, is_due, is_stopped, needs_operator, schedule,
+};
 use kernel::report::view::{RunView, StepStateView};
 use kernel::wording::names::plan_phrase;
 
@@ -206,7 +208,7 @@ fn entries<'a>(cx: &Inputs<'a>) -> Vec<Entry<'a>> {
     for run in records.runs.iter().filter(|run| run.ended.is_some_and(is_recent) && cx.shows_run(run)) {
         let entry = run_entry(cx, run);
         // An earlier run does not stand in for a service that is down now.
-        let is_superseded = |service: &Service<'_>| service.is_down && service.state != State::Blocked;
+        let is_superseded = |service: &Service<'_>| service.is_down() && service.state != State::Blocked;
         let is_relevant = episode.includes(run, entry.service);
         if is_relevant && !entry.service.is_some_and(is_superseded) && listed.insert(entry.name) {
             entries.push(entry);
@@ -224,14 +226,14 @@ fn entries<'a>(cx: &Inputs<'a>) -> Vec<Entry<'a>> {
             remaining: None,
             outage: None,
         };
-        if service.is_down && service.scenario.plan.is_some() {
+        if service.is_down() && service.scenario.plan.is_some() {
             let start = |end: WallTime| {
                 member
                     .and_then(|member| Some(member.starts? + cx.now.since(cx.status.at)))
                     .unwrap_or(end.minus(service.scenario.budget.get()))
             };
             let remaining = service.expected_back.map(|end| (start(end).max(cx.now), end));
-            entries.push(Entry { remaining, outage: service.outage(), ..entry });
+            entries.push(Entry { remaining, outage: service.rto_period(), ..entry });
         } else if !is_outage && service.switching_to().is_some() {
             entries.push(Entry { state: State::Queued, ..entry });
         } else if let Some(member) = member.filter(|member| member.run.is_some() && member.back.is_some_and(is_recent))

@@ -3,4 +3,3 @@
 pub(super) mod controls;
 pub(super) mod episode;
 pub(super) mod gantt;
-pub(super) mod schedule;

@@ -6,10 +6,13 @@ use crate::decide::approval::event::{ApprovalState, blocking_reason, candidate, 
 use crate::decide::approval::forecast::forecast;
 use crate::decide::context::Inputs;
 use crate::decide::policy::effective_mode;
+use crate::engine::views::runs::run_view;
 use crate::journal::state::incident::Incident;
 use crate::model::{EventName, IncidentId, Mode, Now, ServiceName};
 use crate::report::event_summary::{event_summary, latest, summarize_event};
+use crate::report::run_schedule::holding_step;
 use crate::report::view::{EventView, MemberState, Page, RequestView};
+use crate::run::runs::Runs;
 
 /// The number of events in a page, unless the caller asks for another.
 const DEFAULT_PAGE_SIZE: usize = 20;
@@ -17,7 +20,7 @@ const DEFAULT_PAGE_SIZE: usize = 20;
 const MAX_PAGE_SIZE: usize = 100;
 
 /// Returns the events in which several services are down, oldest first.
-pub(crate) fn open_events(inputs: Inputs<'_>, now: Now) -> Vec<EventView> {
+pub(crate) fn open_events(inputs: Inputs<'_>, runs: &Runs, now: Now) -> Vec<EventView> {
     let mut events: BTreeMap<&IncidentId, Vec<&Incident>> = BTreeMap::new();
     for incident in inputs.ledger.open_incidents().filter(|incident| incident.left_by.is_none()) {
         events.entry(incident.event_id()).or_default().push(incident);
@@ -26,7 +29,7 @@ pub(crate) fn open_events(inputs: Inputs<'_>, now: Now) -> Vec<EventView> {
         incidents.sort_unstable_by_key(|incident| &incident.id);
         summarize_event(inputs.ledger, id, &incidents)
     });
-    views.filter(|view| view.services.len() > 1).map(|view| with_forecast(inputs, now, view)).collect()
+    views.filter(|view| view.services.len() > 1).map(|view| with_forecast(inputs, runs, now, view)).collect()
 }
 
 /// Returns the approval requests of all events: the most urgent first, and denied ones last.
@@ -40,24 +43,24 @@ pub(crate) fn open_requests(inputs: Inputs<'_>, now: Now) -> Vec<RequestView> {
 }
 
 /// Returns an open or past event with all of its incidents.
-pub(crate) fn event_view(inputs: Inputs<'_>, now: Now, name: &EventName) -> Option<EventView> {
-    event_summary(inputs.ledger, name).map(|view| with_forecast(inputs, now, view))
+pub(crate) fn event_view(inputs: Inputs<'_>, runs: &Runs, now: Now, name: &EventName) -> Option<EventView> {
+    event_summary(inputs.ledger, name).map(|view| with_forecast(inputs, runs, now, view))
 }
 
 /// Returns one page of the stored events, newest first and without their members.
-pub(crate) fn page_of_events(inputs: Inputs<'_>, now: Now, page: &Page) -> Vec<EventView> {
+pub(crate) fn page_of_events(inputs: Inputs<'_>, runs: &Runs, now: Now, page: &Page) -> Vec<EventView> {
     let before = page.before.as_deref().map(|name| EventName::from(name).first_incident());
     let open: BTreeSet<&IncidentId> = inputs.ledger.open_incidents().map(Incident::event_id).collect();
     let is_wanted =
         |id: &&IncidentId| before.as_ref().is_none_or(|before| *id < before) && (!page.open || open.contains(*id));
     let ids = inputs.ledger.events.keys().rev().filter(is_wanted);
     let ids = ids.take(page.limit.unwrap_or(DEFAULT_PAGE_SIZE).min(MAX_PAGE_SIZE));
-    let views = ids.filter_map(|id| event_view(inputs, now, &EventName::of(id)));
+    let views = ids.filter_map(|id| event_view(inputs, runs, now, &EventName::of(id)));
     views.map(|view| EventView { members: Vec::new(), ..view }).collect()
 }
 
 /// Adds what the ledger does not hold: waves, the state of approvals, and predicted times.
-fn with_forecast(inputs: Inputs<'_>, now: Now, mut view: EventView) -> EventView {
+fn with_forecast(inputs: Inputs<'_>, runs: &Runs, now: Now, mut view: EventView) -> EventView {
     let incidents: Vec<&Incident> =
         view.members.iter().map(|member| &inputs.ledger.incidents[&member.incident]).collect();
     let forecasts = forecast(inputs, now, &incidents);
@@ -81,7 +84,8 @@ fn with_forecast(inputs: Inputs<'_>, now: Now, mut view: EventView) -> EventView
             .is_some_and(|scenario| effective_mode(inputs.settings, inputs.ledger, scenario) != Mode::AlertOnly);
         let after = inputs.decider.service(&member.service).map(|service| service.after.as_slice()).unwrap_or_default();
         let will_recover = match member.state {
-            MemberState::Moving => true,
+            MemberState::Moving => (inputs.ledger.newest_run_of(incident))
+                .is_none_or(|run| holding_step(&run_view(inputs.ledger, runs, now, run), now.wall).is_none()),
             MemberState::Down | MemberState::Asked | MemberState::Approved => {
                 let has_turn = after.iter().all(|service| is_predictable.get(service) != Some(&false));
                 acts && has_turn && member.starts.is_none() && blocking_reason(incident).is_none()

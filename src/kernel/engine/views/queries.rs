@@ -185,7 +185,7 @@ impl Engine {
             probes: probe_views(self.inputs(), now),
             scenarios,
             moved: moved_services(&self.settings, self.journal.ledger()),
-            events: open_events(self.inputs(), now),
+            events: open_events(self.inputs(), &self.runs, now),
             requests: open_requests(self.inputs(), now),
             run: runs.first().cloned(),
             runs,
@@ -237,12 +237,12 @@ impl Engine {
 
     /// Returns the open or past regional event with this name.
     pub fn regional_event(&self, now: Now, name: &EventName) -> Option<EventView> {
-        event_view(self.inputs(), now, name)
+        event_view(self.inputs(), &self.runs, now, name)
     }
 
     /// Returns one page of regional events, newest first and without their members.
     pub fn page_of_events(&self, now: Now, page: &Page) -> Vec<EventView> {
-        page_of_events(self.inputs(), now, page)
+        page_of_events(self.inputs(), &self.runs, now, page)
     }
 
     /// Returns all runs, newest first.

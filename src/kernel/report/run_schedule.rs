@@ -1,31 +1,39 @@
 //! The planned, actual and expected times of a run's steps.
 
 use std::collections::{HashMap, HashSet};
+use std::time::Duration;
 
-use kernel::model::{StepName, WallTime};
-use kernel::report::part_names::is_for_former_region;
-use kernel::report::view::{RunView, StepStateView, StepView};
+use crate::model::{StepName, WallTime};
+use crate::report::part_names::is_for_former_region;
+use crate::report::view::{RunView, StepStateView, StepView};
+
+/// The time for which a step may fail, or overrun its estimate, before it holds the recovery up.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A start and an end.
-pub(in crate::console::live) type Period = (WallTime, WallTime);
+#[doc(hidden)]
+pub type Period = (WallTime, WallTime);
 
-pub(in crate::console::live) struct ScheduledStep<'a> {
-    pub(super) step: &'a StepView,
+#[doc(hidden)]
+pub struct ScheduledStep<'a> {
+    pub step: &'a StepView,
     /// The period if every step took as long as estimated.
-    pub(super) predicted: Period,
+    pub predicted: Period,
     /// The actual period of a finished step. For any other, its end is a forecast.
-    pub(super) expected: Period,
-    pub(super) has_begun: bool,
+    pub expected: Period,
+    pub has_begun: bool,
 }
 
 /// Returns true if the step's dependencies have finished and it has not. This needs only the journal, so it also works
 /// on a follower.
-pub(super) fn is_due(run: &RunView, step: &StepView) -> bool {
+#[doc(hidden)]
+pub fn is_due(run: &RunView, step: &StepView) -> bool {
     let mut dependencies = run.steps.iter().filter(|other| step.after.contains(&other.name));
     run.ended.is_none() && !step.state.is_terminal() && dependencies.all(|other| other.state.is_terminal())
 }
 
-pub(super) fn needs_operator(run: &RunView, step: &StepView) -> bool {
+#[doc(hidden)]
+pub fn needs_operator(run: &RunView, step: &StepView) -> bool {
     let is_waiting =
         step.state == StepStateView::Parked || (matches!(&*step.kind, "approval" | "task") && is_due(run, step));
     is_waiting
@@ -34,8 +42,22 @@ pub(super) fn needs_operator(run: &RunView, step: &StepView) -> bool {
         && (run.aborting_by.is_none() || run.drill_on.is_some())
 }
 
-pub(in crate::console::live) fn is_stopped(run: &RunView) -> bool {
+#[doc(hidden)]
+pub fn is_stopped(run: &RunView) -> bool {
     run.steps.iter().any(|step| needs_operator(run, step))
+}
+
+/// Returns the step that holds a recovery up although it waits for no operator: it has only met errors for a minute, or
+/// has overrun its estimate by as much. Its estimate then says nothing about its end, so no time is promised.
+#[doc(hidden)]
+pub fn holding_step(run: &RunView, now: WallTime) -> Option<&StepView> {
+    let holds = |step: &&StepView| {
+        let Some(started) = step.started.filter(|_| !step.state.is_terminal()) else { return false };
+        // While a step verifies, its detail is progress. Before that, it is the last error.
+        let is_failing = step.state != StepStateView::Verifying && !step.detail.is_empty();
+        now.since(started) >= if is_failing { PATIENCE } else { step.estimate.get() + PATIENCE }
+    };
+    run.steps.iter().find(holds).filter(|_| run.ended.is_none() && run.recovered.is_none())
 }
 
 /// Orders steps as declared, but never before a dependency, so that the point of no return divides the list.
@@ -52,7 +74,8 @@ fn display_order(steps: &[StepView]) -> Vec<&StepView> {
 }
 
 /// Returns the steps in display order. A stopped step is expected as if it were retried now.
-pub(super) fn schedule(run: &RunView, now: WallTime) -> Vec<ScheduledStep<'_>> {
+#[doc(hidden)]
+pub fn schedule(run: &RunView, now: WallTime) -> Vec<ScheduledStep<'_>> {
     let mut ends: HashMap<&StepName, (WallTime, WallTime)> = HashMap::new();
     let mut scheduled = Vec::new();
     for step in display_order(&run.steps) {
@@ -78,12 +101,14 @@ pub(super) fn schedule(run: &RunView, now: WallTime) -> Vec<ScheduledStep<'_>> {
     scheduled
 }
 
-pub(in crate::console::live) fn expected_end(run: &RunView, now: WallTime) -> WallTime {
+#[doc(hidden)]
+pub fn expected_end(run: &RunView, now: WallTime) -> WallTime {
     run.ended.or_else(|| schedule(run, now).iter().map(|step| step.expected.1).max()).unwrap_or(now)
 }
 
 /// True for the fence or the stop that follows a failover. It waits for the lost region for as long as that takes, which is no
 /// progress to watch and no fault.
-pub(in crate::console::live) fn is_clean_up(run: &RunView) -> bool {
+#[doc(hidden)]
+pub fn is_clean_up(run: &RunView) -> bool {
     is_for_former_region(run) && !is_stopped(run) && run.paused_by.is_none()
 }

@@ -1,0 +1,42 @@
+//! Says of a service that is down where, since when, and what is being done.
+
+use crate::model::response::hold_wording::describe_hold;
+use crate::model::time_format::{format_clock, format_deadline, format_whole_seconds};
+use crate::model::{Decision, WallTime};
+use crate::report::service_status::{Activity, ServiceStatus};
+use crate::report::view::StepView;
+
+/// Returns one sentence, unless the customers of the service are served.
+#[doc(hidden)]
+pub fn describe_outage(service: &ServiceStatus<'_>, now: WallTime) -> Option<String> {
+    let outage = service.outage?;
+    let (since, length) = (format_clock(now, outage.since), format_whole_seconds(now.since(outage.since)));
+    let (name, place) = (service.name, outage.region.map(|region| format!(" in {region}")).unwrap_or_default());
+    Some(format!("{name} is DOWN{place} since {since} ({length}): {}", describe_activity(service, now)))
+}
+
+/// Says why a step holds a move up.
+#[doc(hidden)]
+pub fn describe_holdup(step: &StepView, now: WallTime) -> String {
+    let length = format_whole_seconds(now.since(step.started.unwrap_or(now)));
+    let separator = if step.detail.is_empty() { "" } else { ": " };
+    format!("step {} has not succeeded in {length}{separator}{}", step.name, step.detail)
+}
+
+fn describe_activity(service: &ServiceStatus<'_>, now: WallTime) -> String {
+    let target = service.destination().or(service.scenario.fails_over_to.as_ref().map(|region| region.as_str()));
+    let failover = target.map_or_else(|| "the failover".to_owned(), |region| format!("the failover to {region}"));
+    match (service.activity, &service.scenario.decision) {
+        (Activity::Moving(run) | Activity::Running(run), _) => format!("{failover} is running as {}", run.id),
+        (Activity::HeldUp(_, step), _) => format!("{failover} is held up: {}", describe_holdup(step, now)),
+        (Activity::Stopped(run), _) => format!("{failover} waits for an operator: `failoverd runs {}`", run.id),
+        (_, Some(Decision::AskApproval { until })) => {
+            format!("{failover} waits for an approval until {}", format_deadline(now, *until))
+        }
+        (_, Some(Decision::Hold(reason))) => {
+            format!("{failover} is {}: {}", reason.label(), describe_hold(reason, now))
+        }
+        (_, Some(Decision::Alert)) => "in mode alert-only, nothing is done".to_owned(),
+        (_, Some(Decision::Act) | None) => format!("{failover} has not started yet"),
+    }
+}
