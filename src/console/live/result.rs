@@ -40,14 +40,7 @@ pub(super) fn lines(cx: &Inputs<'_>) -> Vec<Line> {
 
 /// A loss is only known once the old primary has been compared with the new one.
 fn loss(cx: &Inputs<'_>, runs: &[&RunView]) -> Line {
-    let mut lost = runs.iter().flat_map(|run| &run.measured_loss).filter(|divergence| !divergence.is_none());
-    if let Some(first) = lost.next() {
-        let more = match lost.count() {
-            0 => String::new(),
-            count => format!(", and more in {count} other databases"),
-        };
-        return Line::new(Tone::Bad, format!("Lost: {} that only the old primary had{more}.", first.writes));
-    }
+    // A reprotect says where it has saved the writes, so its line comes first.
     let found_by_reprotect = |run: &RunView| {
         let incident = run.incident.as_ref().and_then(|id| cx.snapshot.incident(id));
         incident.into_iter().flat_map(|incident| &incident.timeline).filter_map(|line| stranded(&line.text))
@@ -56,6 +49,14 @@ fn loss(cx: &Inputs<'_>, runs: &[&RunView]) -> Line {
     if let Some(Stranded::Writes(line)) = found.find(|found| *found != Stranded::Nothing) {
         let more = if runs.len() > 1 { " The report has the other services." } else { "" };
         return Line::new(Tone::Warn, format!("{line}.{more}"));
+    }
+    let mut lost = runs.iter().flat_map(|run| &run.measured_loss).filter(|divergence| !divergence.is_none());
+    if let Some(first) = lost.next() {
+        let more = match lost.count() {
+            0 => String::new(),
+            count => format!(", and more in {count} other databases"),
+        };
+        return Line::new(Tone::Bad, format!("Stranded: {} that only the old primary has{more}.", first.writes));
     }
     // Each database of a service is compared by itself. A reprotect says "none" even if it could count only one of them.
     let is_compared = |run: &&RunView| {
@@ -70,7 +71,10 @@ fn loss(cx: &Inputs<'_>, runs: &[&RunView]) -> Line {
     }
     let text = match runs.iter().filter_map(|run| run.predicted_loss).max() {
         Some(loss) => {
-            format!("Lost: about {} of writes, as predicted. It has not been measured.", format_span(loss.get()))
+            format!(
+                "The new primary lacks about {} of writes, as predicted. It has not been measured.",
+                format_span(loss.get())
+            )
         }
         None if runs.iter().all(|run| run.replication.is_empty()) => "No loss was measured.".to_owned(),
         None => "What was lost is not known yet.".to_owned(),

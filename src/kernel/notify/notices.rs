@@ -10,7 +10,7 @@ use crate::notify::inputs::NotifyInputs;
 use crate::notify::receivers::{default_receivers, incident_receivers, is_customer_facing};
 use crate::notify::situation::summarize;
 use crate::report::part_names::line_for_page;
-use crate::wording::names::timeline_line;
+use crate::wording::names::shown_timeline;
 use crate::wording::{About, Headline};
 
 /// Builds a notice, optionally about an incident.
@@ -89,14 +89,14 @@ fn is_repeated(inputs: NotifyInputs<'_>, kind: NoticeKind, incident: &Incident) 
 
 /// Formats the newest lines of an incident's timeline. `run` gives the steps their titles.
 fn format_timeline(now: Now, incident: &Incident, run: Option<&RunLedger>) -> String {
-    let newest = incident.timeline.iter().rev().filter_map(|(at, line)| {
-        let line = timeline_line(line, incident.service(None));
-        let line = match run.filter(|run| run.started <= *at) {
-            Some(run) => line_for_page(&run.scenario, &run.plan, line)?,
-            None => line,
-        };
-        Some(format!("{} {}", format_clock_seconds(now.wall, *at), text::escape_line(&line)))
-    });
+    let newest =
+        shown_timeline(&incident.timeline, incident.service(None)).into_iter().rev().filter_map(|(at, line)| {
+            let line = match run.filter(|run| run.started <= at) {
+                Some(run) => line_for_page(&run.scenario, &run.plan, line)?,
+                None => line,
+            };
+            Some(format!("{} {}", format_clock_seconds(now.wall, at), text::escape_line(&line)))
+        });
     let mut lines: Vec<String> = newest.take(12).collect();
     lines.reverse();
     lines.join("\n")

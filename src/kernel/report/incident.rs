@@ -19,7 +19,7 @@ use crate::report::chart::build_chart;
 use crate::report::incident_context::{IncidentContext, is_daemon_entry};
 use crate::report::retrospective::retrospective;
 use crate::report::view::SplitView;
-use crate::wording::names::{Procedure, plan_phrase, timeline_line};
+use crate::wording::names::{Procedure, plan_phrase, shown_timeline};
 
 pub use crate::report::chained_record::ChainLink;
 pub use crate::report::chart::{Chart, Lane, LaneKind, Mark, Span, Tone};
@@ -241,9 +241,7 @@ impl Report {
             decisions: records.iter().filter_map(|chained| decision_report(&chained.record)).collect(),
             approvals: approvals(&records),
             runs: runs.iter().map(|run| run_report(run, &records)).collect(),
-            timeline: (incident.timeline.iter())
-                .map(|(at, line)| (*at, timeline_line(line, incident.service(None))))
-                .collect(),
+            timeline: shown_timeline(&incident.timeline, incident.service(None)),
             chart: build_chart(incident, &runs, &records, until),
             audit: audit_lines(&records),
         };
@@ -289,7 +287,9 @@ fn objective_results(
         JournalEntry::Decided { outlook, .. } => outlook.clone(),
         _ => None,
     });
-    let target = objectives.map(|objectives| objectives.rto).or_else(|| runs.last().map(|run| run.rto));
+    let target = objectives
+        .map(|objectives| objectives.rto)
+        .or_else(|| runs.last().filter(|run| !run.lacks_rto()).map(|run| run.rto));
     let have_runs_ended = runs.iter().all(|run| run.ended.is_some());
     let ended_at = if have_runs_ended { recovered.or(incident.closed) } else { recovered };
     let recoveries = runs.iter().filter(|run| recovered.is_some() && run.recovered_at() == recovered);
@@ -525,6 +525,13 @@ fn summary(report: &Report) -> Vec<String> {
     let rto = report.objectives.iter().find(|objective| objective.name == "RTO");
     if let Some((actual, target, met)) = rto.and_then(|rto| Some((rto.actual?, rto.target?, rto.met?))) {
         let relation = if met { "within" } else { "beyond" };
+        // The console and the pages give the time until the recovery.
+        let down = report.recovered.map(|at| HumanDuration(at.since(began))).filter(|down| *down < actual);
+        if let Some(down) = down {
+            let cached = HumanDuration(actual.get() - down.get());
+            sentences
+                .push(format!("It was down for {down}, and clients could keep the old DNS record for {cached} more."));
+        }
         sentences.push(format!("It took {actual} in all, {relation} the RTO of {target}."));
     }
     match report.closed {

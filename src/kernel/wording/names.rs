@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use crate::model::{PlanName, ScenarioName, ServiceName};
+use crate::model::{PlanName, ScenarioName, ServiceName, WallTime};
 
 /// What a generated plan does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -229,8 +229,29 @@ pub fn plan_phrase(scenario: &ScenarioName, plan: &PlanName) -> String {
     }
 }
 
+/// Returns a stored timeline as people read it. Of the repeated attempts of a step, only the last one is left.
+pub(crate) fn shown_timeline(lines: &[(WallTime, String)], service: Option<&ServiceName>) -> Vec<(WallTime, String)> {
+    let (mut shown, mut repeated) = (Vec::new(), BTreeSet::new());
+    for (at, line) in lines.iter().rev() {
+        let is_shown = match line.rsplit_once(": applying, attempt ") {
+            Some((step, "1")) => {
+                // An earlier run may have a step of the same name.
+                repeated.remove(step);
+                true
+            }
+            Some((step, _)) => repeated.insert(step),
+            None => true,
+        };
+        if is_shown {
+            shown.push((*at, timeline_line(line, service)));
+        }
+    }
+    shown.reverse();
+    shown
+}
+
 /// Rewords the lines of a timeline that name a scenario. They are stored, so they cannot change where they are made.
-pub(crate) fn timeline_line(line: &str, service: Option<&ServiceName>) -> String {
+fn timeline_line(line: &str, service: Option<&ServiceName>) -> String {
     let reworded = ["incident opened: ", "another target was chosen: scenario "].iter().find_map(|start| {
         let rest = line.strip_prefix(start)?;
         let (name, rest) = rest.split_at(rest.find(',').unwrap_or(rest.len()));
@@ -247,5 +268,17 @@ pub(crate) fn moves_together(unit: &[ServiceName]) -> String {
     match unit.len() - names.len() {
         0 => format!("together: {}", names.join(", ")),
         more => format!("together: {} and {more} more", names.join(", ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repeated_attempts_are_one_line() {
+        let attempts = [("start", 1), ("start", 2), ("route", 1), ("start", 3), ("start", 1), ("start", 2)];
+        let lines = attempts.map(|(step, attempt)| (WallTime(0), format!("step {step}: applying, attempt {attempt}")));
+        assert_eq!(shown_timeline(&lines, None), [0, 2, 3, 4, 5].map(|index| lines[index].clone()));
     }
 }

@@ -187,7 +187,7 @@ impl fmt::Display for Purpose {
             Self::Manual { by, .. } => write!(f, "by hand: {by}"),
             Self::Failback { by: Requester::Daemon, .. } => f.write_str("automatic failback"),
             Self::Failback { by, .. } => write!(f, "failback by hand: {by}"),
-            Self::TwoPrimaries { old } => write!(f, "{old} accepts writes again"),
+            Self::TwoPrimaries { old } => write!(f, "{old} has returned as a primary"),
             Self::Drill { by, terms } => write!(f, "drill on {} by {by}", terms.target),
             Self::Switchover { by } => write!(f, "switchover by {by}"),
             Self::Reprotect { by } => write!(f, "reprotect by {by}"),

@@ -11,7 +11,7 @@ use crate::notify::inputs::NotifyInputs;
 use crate::notify::receivers::severity_settings;
 use crate::notify::situation::summarize;
 use crate::report::view::{ApprovalView, DeclaredView, EscalationView, IncidentView, TimelineView};
-use crate::wording::names::timeline_line;
+use crate::wording::names::shown_timeline;
 
 /// Returns the escalation state of the open incidents whose severity is configured, oldest first.
 pub(crate) fn escalation_views(inputs: NotifyInputs<'_>, now: Now) -> Vec<EscalationView> {
@@ -96,10 +96,8 @@ pub(crate) fn incident_view(settings: &Settings, ledger: &Ledger, incident: &Inc
             _ => None,
         },
         run: incident.run.clone(),
-        timeline: incident
-            .timeline
-            .iter()
-            .map(|(at, text)| TimelineView { at: *at, text: timeline_line(text, incident.service(None)) })
+        timeline: (shown_timeline(&incident.timeline, incident.service(None)).into_iter())
+            .map(|(at, text)| TimelineView { at, text })
             .collect(),
     }
 }
