@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 pub use super::loaded::{Loaded, LoadedProbe};
 pub(crate) use super::loaded::{RoleSource, SourceTexts};
 use super::raw::File;
-use super::{clashes, deserialize, expand, limits, renamed, step_lists, validate};
+use super::{clashes, deserialize, expand, limits, renamed, step_lists, validate, variables};
 use kernel::journal::state::ledger::Ledger;
 use kernel::model::{Assignments, Settings};
 use providers::loader::{self, PREFIX};
@@ -162,6 +162,7 @@ fn load_layers(options: &LoadOptions, sources: Sources, stored: Option<&Assignme
             return Err(report.finish());
         }
     };
+    variables::warn_of_variables(&tree, &Path::default(), &mut report);
     let expansion = expand::expand(&mut tree, stored.unwrap_or(&Assignments::new()), &mut report);
     let Some(expand::Expansion { order, references, roles, outlines }) = expansion else { return Err(report.finish()) };
     let file = deserialize::read(&mut tree, &mut report);

@@ -24,6 +24,7 @@ pub(crate) mod startup_settings;
 mod step_lists;
 mod time_limits;
 pub mod validate;
+mod variables;
 
 pub use load::{DEFAULT_FILE, LoadOptions, load};
 pub(crate) use loaded::receivers;

@@ -26,6 +26,7 @@ use self::service::{Context, Service};
 use super::steps::Order;
 use crate::config::raw::declaration::Declaration;
 use providers::sdk::config::diagnostics::report::Report;
+use providers::sdk::config::diagnostics::suggest;
 use providers::sdk::config::path::Path;
 use providers::sdk::part::Tier;
 
@@ -42,11 +43,20 @@ pub(super) fn expand(tree: &mut Value, report: &mut Report<'_>) -> (Order, Outli
     let mut regions = Map::new();
     let mut invalid = Vec::new();
     let mut switches = Map::new();
+    let with_regions = services_with_regions(root);
     for (name, table) in root.get_mut("services").and_then(Value::as_object_mut).into_iter().flatten() {
         let Some(table) = table.as_object_mut().filter(|table| table.keys().any(|key| is_declaration_key(key))) else {
             continue;
         };
-        let service = Service::read(name, table.clone().into(), &context, report);
+        let service = match misspelled_service(name, table, &with_regions) {
+            Some(meant) => {
+                let (at, message) = (Path::from_keys(&["services", name]), format!("there is no service `{name}`"));
+                let fix = format!("did you mean `{meant}`? If this is another service, give it `regions`");
+                report.error_at_key("unknown_service", &at, message, fix);
+                None
+            }
+            None => Service::read(name, table.clone().into(), &context, report),
+        };
         table.retain(|key, _| !is_declaration_key(key));
         let Some(service) = service else {
             table.clear();
@@ -85,6 +95,20 @@ pub(super) fn expand(tree: &mut Value, report: &mut Report<'_>) -> (Order, Outli
     health_switches::merge_into(root, switches, report);
     ignore_overrides(root, &invalid, report);
     (output.merge_into(root), outlines)
+}
+
+fn services_with_regions(root: &Map<String, Value>) -> Vec<String> {
+    let services = root.get("services").and_then(Value::as_object).into_iter().flatten();
+    services.filter(|(_, table)| table.get("regions").is_some()).map(|(name, _)| name.clone()).collect()
+}
+
+/// Returns the service that a table without `regions` was probably meant for. A typing error in a heading such as
+/// `[services.shpo.traffic.dns]` creates such a table.
+fn misspelled_service<'a>(name: &str, table: &Map<String, Value>, with_regions: &'a [String]) -> Option<&'a str> {
+    if table.contains_key("regions") {
+        return None;
+    }
+    suggest::nearest(name, with_regions.iter().map(String::as_str))
 }
 
 fn is_declaration_key(key: &str) -> bool {

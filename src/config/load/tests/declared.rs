@@ -297,6 +297,17 @@ fn services_of_one_server_get_the_strictest_settings() {
 }
 
 #[test]
+fn variable_in_a_url_loads_with_a_warning() {
+    let warnings = |url: &str| {
+        let loaded = ConfigDir::new(&format!("notify.pager.webhook.url = \"{url}\"")).load_ok();
+        loaded.warnings.render(false)
+    };
+    let shown = warnings("https://hooks.example/T0123/${TOKEN}");
+    assert!(shown.contains("`${TOKEN}` is not filled in") && !shown.contains("T0123"), "{shown}");
+    assert!(!warnings("https://hooks.example/$metadata").contains("is not filled in"));
+}
+
+#[test]
 fn common_mistakes_in_the_ten_lines_are_named() {
     let right = r#"[services.shop]
 regions = ["us-east-1", "us-west-2"]
@@ -314,10 +325,12 @@ traffic.route53 = { zone = "Z123", name = "api.shop.example", target = "lb.{regi
         ("rto = ", "rto =\u{a0}", "no-break space"),
         ("us-west-2", "us-wset-2", "did you mean `us-west-2`?"),
         ("us-west-2", "us-west2", "did you mean `us-west-2`?"),
+        ("rto = ", "RTO = ", "did you mean `rto`?"),
+        ("traffic.route53 = ", "[services.shpo.traffic]\nroute53 = ", "did you mean `shop`?"),
         ("rpo = \"10m\"", "", "add `rpo = \"10m\"`"),
     ] {
         let errors = ConfigDir::new(&right.replace(old, new)).errors();
-        let first = &errors.0[0];
+        let first = errors.iter().find(|found| found.level == Level::Error).unwrap();
         assert!(format!("{} {}", first.message, first.fix).contains(advice), "{new}: {errors}");
     }
     // AWS opens regions that this release does not know.

@@ -6,8 +6,10 @@ pub use crate::sdk::config::path::is_plain_name;
 pub fn nearest<'a>(input: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let normalize = |text: &str| text.to_lowercase().replace(['-', '.', ' '], "_");
     let input = normalize(input);
-    // A prefix counts as close, however long the candidate is.
     let distance = |candidate: &str| match normalize(candidate) {
+        // `RTO` means `rto`, which must come before `rpo`.
+        normalized if normalized == input => 0,
+        // A prefix counts as close, however long the candidate is.
         normalized if input.len() >= 3 && normalized.starts_with(&input) => 1,
         normalized => strsim::damerau_levenshtein(&input, &normalized),
     };
@@ -55,6 +57,12 @@ mod tests {
         assert_eq!(nearest("regoin", names), Some("region"));
         assert_eq!(nearest("frequency", names), None);
         assert_eq!(fix("frequency", "key", names), "write one of `interval`, `region` or `timeout`");
+    }
+
+    #[test]
+    fn same_name_in_another_spelling_comes_first() {
+        assert_eq!(nearest("RTO", ["rpo", "rto"]), Some("rto"));
+        assert_eq!(nearest("Shop-B", ["shop_a", "shop_b"]), Some("shop_b"));
     }
 
     #[test]
