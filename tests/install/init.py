@@ -76,3 +76,11 @@ has(run(BINARY, "init", "-c", "new.toml", fails=True), "no terminal")
 assert not list(WORK.glob("new.toml*"))
 run("script", "-qec", f"{BINARY} init -c new.toml", "/dev/null", given="http://a.example\nhttp://b.example\nsoon\n5m\n")
 has((WORK / "new.toml").read_text(), "b.example", 'rto = "5m"')
+
+# Each --force keeps what it replaces, and one that fails replaces nothing.
+first = (WORK / "new.toml").read_text()
+has(run(BINARY, "init", "-c", "new.toml", "--force", "--primary=a.example", fails=True), "nothing was written")
+for copy in ["new.toml.old", "new.toml.old.2"]:
+    has(run(BINARY, "init", "-c", "new.toml", "--force", "--primary=http://c.example"), f"Kept the old file as {copy}.")
+assert (WORK / "new.toml.old").read_text() == first != (WORK / "new.toml").read_text()
+assert (WORK / "new.toml.old").stat().st_mode & 0o777 == 0o600

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 
 use super::init_database::DatabaseFiles;
+use super::old_copy;
 use crate::cli::commands::operate;
 use crate::cli::context::Context;
 use crate::cli::exit::{Exit, Failure, print, print_json};
@@ -88,7 +89,7 @@ pub struct InitArgs {
     /// For a trial without root: write ./failoverd.toml, and keep the state and the socket beside it
     #[arg(long)]
     pub local: bool,
-    /// Replace an existing file
+    /// Start afresh although the file exists; the old one is kept as FILE.old
     #[arg(long)]
     pub force: bool,
 }
@@ -101,7 +102,7 @@ pub(crate) async fn run(global: &Global, args: &InitArgs) -> Result<(), Failure>
     let was_starter = is_starter(&path);
     if path.exists() && !was_starter && !args.force {
         return Err(Failure::usage(format!(
-            "{} exists: name another file with --config, or add --force",
+            "{} exists: edit it, or name another file with --config. --force starts afresh, and keeps a copy",
             path.display()
         )));
     }
@@ -117,25 +118,35 @@ pub(crate) async fn run(global: &Global, args: &InitArgs) -> Result<(), Failure>
     let mut header = if args.local { local_settings(&path)? } else { String::new() };
     header += &finish_draft(&mut draft, &args);
     let mut instructions = Vec::new();
+    let mut copies = Vec::new();
     if let Some(files) = &database {
-        if !args.force {
-            files.check_unused()?;
+        for login in files.other_logins() {
+            if !args.force {
+                return Err(Failure::usage(format!(
+                    "{} holds another login: move it, or add --force",
+                    login.display()
+                )));
+            }
+            copies.push(old_copy::keep(&login)?);
         }
         let service = draft.service_of(files.pair().kind()).unwrap_or_default();
         files.write(service, args.local)?;
         header += &files.tables();
         instructions = files.instructions(service);
     }
-    write_validated(&path, &draft.render(&header))?;
+    copies.extend(write_validated(&path, &draft.render(&header), was_starter)?);
     if global.json {
         return print_json(
-            &serde_json::json!({ "file": path, "found": draft.summaries, "not_found_out": draft.open_questions, "database": instructions }),
+            &serde_json::json!({ "file": path, "found": draft.summaries, "not_found_out": draft.open_questions, "database": instructions, "kept": copies }),
         );
     }
     let list = |lines: &[String]| lines.iter().map(|line| format!("  - {}\n", sanitize(line))).collect::<String>();
     let (file, summary, open) = (path.display(), list(&draft.summaries), list(&draft.open_questions));
     let todo =
         if instructions.is_empty() { String::new() } else { format!("The database:\n{}\n", list(&instructions)) };
+    for copy in &copies {
+        print(&format!("Kept the old file as {}. Nothing in it was carried over.\n", copy.display()))?;
+    }
     print(&format!(
         "Wrote {file}, in mode alert-only.\n{summary}\nNot discovered:\n{open}\n{todo}Next: failoverd check --explain -c {file}\n"
     ))?;
@@ -297,8 +308,9 @@ fn finish_draft(draft: &mut Draft, args: &InitArgs) -> String {
     regions.collect::<String>() + "\n#[anchors]\n#tcp = [\"1.1.1.1:443\", \"9.9.9.9:443\"]\n" + SEVERITIES
 }
 
-/// Writes the file only if it passes validation, because a daemon may be watching it.
-fn write_validated(path: &Path, text: &str) -> Result<(), Failure> {
+/// Writes the file only if it passes validation, because a daemon may be watching it. Returns the copy of the
+/// file that it has replaced, unless that was the package's.
+fn write_validated(path: &Path, text: &str, was_starter: bool) -> Result<Option<PathBuf>, Failure> {
     let write_error = |error| {
         Failure::new(
             Exit::Failed,
@@ -310,12 +322,14 @@ fn write_validated(path: &Path, text: &str) -> Result<(), Failure> {
     let mut open_options = std::fs::File::options();
     std::os::unix::fs::OpenOptionsExt::mode(open_options.write(true).create_new(true), 0o644);
     open_options.open(&temp_path).and_then(|mut file| file.write_all(text.as_bytes())).map_err(write_error)?;
+    let replace = || private_file::replace(path, text.as_bytes()).map_err(write_error);
     let result = match load(&LoadOptions {
         further: Some(crate::cli::build_check::validate),
         ..LoadOptions::file_only(&temp_path)
     }) {
-        Ok(_) if path.exists() => private_file::replace(path, text.as_bytes()).map_err(write_error),
-        Ok(_) => std::fs::rename(&temp_path, path).map_err(write_error),
+        Ok(_) if was_starter => replace().map(|()| None),
+        Ok(_) if path.exists() => old_copy::keep(path).and_then(|copy| replace().map(|()| Some(copy))),
+        Ok(_) => std::fs::rename(&temp_path, path).map(|()| None).map_err(write_error),
         Err(diagnostics) => Err(Failure::usage(format!(
             "nothing was written: the configuration would be invalid\n{}",
             diagnostics.render(false)

@@ -80,15 +80,16 @@ impl DatabaseFiles {
         if self.has_agents() { tls_table(&self.directory.join("tls"), DAEMON) } else { String::new() }
     }
 
-    /// Fails if a login would be replaced by another. It may be that of another configuration.
-    pub(super) fn check_unused(&self) -> Result<(), Failure> {
+    /// Returns the files whose login would be replaced by another. It may be that of another configuration.
+    pub(super) fn other_logins(&self) -> Vec<PathBuf> {
+        let mut paths = Vec::new();
         for server in self.servers() {
             let path = self.url_file(&server.region);
             if self.has_secrets() && fs::read_to_string(&path).is_ok_and(|text| text.trim() != server.login()) {
-                return Err(Failure::usage(format!("{} holds another login: move it, or add --force", path.display())));
+                paths.push(path);
             }
         }
-        Ok(())
+        paths
     }
 
     /// Writes the files. Certificates that exist are kept.

@@ -9,6 +9,7 @@ pub mod init;
 mod init_database;
 pub(crate) mod man;
 pub mod notify;
+mod old_copy;
 pub(crate) mod permissions;
 pub(crate) mod probes;
 pub mod token;
