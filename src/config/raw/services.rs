@@ -12,7 +12,7 @@ use kernel::model::{HumanDuration, SloTarget};
 use providers::notify::NotifyRoute;
 use providers::notify::receivers::s3::NotifyS3;
 
-/// A service: the unit that fails over. Declare its `regions`, `health`, `database`, `compute` and `traffic`, and
+/// A service: what fails over together. Declare its `regions`, `health`, `database`, `compute` and `traffic`, and
 /// failoverd generates its probes, scenarios and plans. Scenarios that you write yourself name it in `service`.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

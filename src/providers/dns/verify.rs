@@ -183,7 +183,8 @@ impl Verify {
         mismatches.extend(silent);
         let total = servers.len();
         if mismatches.is_empty() && matching > 0 {
-            let suffix = if ignored.is_empty() { String::new() } else { format!("; silent: {}", summarize(&ignored)) };
+            let suffix =
+                if ignored.is_empty() { String::new() } else { format!("; no answer from {}", summarize(&ignored)) };
             return Ok((true, format!("{matching} of {total} servers answer as expected for {}{suffix}", self.name)));
         }
         Ok((

@@ -208,7 +208,7 @@ impl Redis {
         match (self.max_lag, facts.lag) {
             (Some(HumanDuration(limit)), Some(lag)) if lag.time > limit => {
                 let text = format!(
-                    "its primary was silent for {}, more than {}",
+                    "its primary has sent nothing for {}, more than {}",
                     HumanDuration(lag.time),
                     HumanDuration(limit)
                 );

@@ -399,7 +399,7 @@ fn render_vantages(view: &StatusView, now: WallTime, style: &Style) -> String {
     for vantage in &view.vantages {
         let last_contact = vantage.heard.map_or("never".into(), |at| relative(now, at));
         let (tone, last_contact) =
-            if vantage.silent { (Tone::Bad, format!("SILENT, {last_contact}")) } else { (Tone::Good, last_contact) };
+            if vantage.silent { (Tone::Bad, format!("NO ANSWER, {last_contact}")) } else { (Tone::Good, last_contact) };
         table.add_row([
             style.cell(Tone::Head, format!("{}{}", vantage.name, if vantage.own { " (this daemon)" } else { "" })),
             style.cell(Tone::Plain, vantage.domain.as_str()),

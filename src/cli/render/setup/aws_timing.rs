@@ -54,11 +54,11 @@ pub(crate) fn aws_timing_notes(loaded: &Loaded, budgets: &[Option<RecoveryBudget
     }
     notes.extend(window.map(|(window, service)| match window {
         Duration::ZERO => format!(
-            "If AWS is silent in the lost region, the predicted loss grows with the clock, and can pass the RPO before \
+            "If AWS does not answer in the lost region, the predicted loss grows with the clock, and can pass the RPO before \
              a failover starts ({service}). Allow a longer `rpo`, or add a database login."
         ),
         window => format!(
-            "If AWS is silent in the lost region, the predicted loss grows with the clock. That leaves {} for an \
+            "If AWS does not answer in the lost region, the predicted loss grows with the clock. That leaves {} for an \
              approval, less the replica's lag ({service}); a later one needs --allow-data-loss.",
             format_span(window)
         ),

@@ -18,9 +18,9 @@ impl TryAction for RouterCheck {
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         Ok(match self.route.observe(context).await {
             failure @ (Observed::Unknown { .. } | Observed::Impossible { .. }) => failure,
-            _ if self.rewrite.is_none() => Observed::Done { evidence: "the router answers".to_owned() },
+            _ if self.rewrite.is_none() => Observed::Done { evidence: "the traffic provider answers".to_owned() },
             _ => Observed::NotDone {
-                evidence: "the router answers; a write is to be tried".to_owned(),
+                evidence: "the traffic provider answers; a write is to be tried".to_owned(),
                 before: Value::Null,
             },
         })
@@ -29,13 +29,15 @@ impl TryAction for RouterCheck {
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         match &self.rewrite {
             Some(rewrite) => rewrite.rewrite(context).await,
-            None => Ok(Applied::Accepted { evidence: "the router has no write that changes nothing".to_owned() }),
+            None => {
+                Ok(Applied::Accepted { evidence: "the traffic provider has no write that changes nothing".to_owned() })
+            }
         }
     }
 
     async fn try_verify(&self, _context: &ActionContext) -> ActionResult<Verified> {
         let proof = if self.rewrite.is_some() { "accepted a write that changes nothing" } else { "answered" };
-        Ok(Verified::yes(format!("the router has {proof}")))
+        Ok(Verified::yes(format!("the traffic provider has {proof}")))
     }
 
     async fn try_compensate(&self, _context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
