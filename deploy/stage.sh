@@ -33,5 +33,5 @@ done
 for file in alerts.yml recording.yml dashboard.json; do
   with_manual_url <"deploy/prometheus/$file" | put "share/failoverd/prometheus/$file"
 done
-for page in docs/*.md docs/*/*.md; do put "share/doc/failoverd/${page#docs/}" <"$page"; done
+for page in docs/*.md docs/*/*.md docs/images/*.svg; do put "share/doc/failoverd/${page#docs/}" <"$page"; done
 put share/doc/failoverd/copyright <LICENSE
