@@ -1,8 +1,8 @@
 // Twelve declared services go through two outages and back, by buttons: cycle.mjs SCREEN and seven ports.
 import assert from "node:assert/strict";
 import { SCREENS, browser, button, confirm, home, inspect, isInSight, keep, open, press, sees, signIn } from "./browser.mjs";
-import { EAST, WEST, allProtectedIn, loseEast, returnEast, startDeclared } from "./declared.mjs";
-import { broken, cli, delays, provider } from "./world.mjs";
+import { EAST, WEST, allProtectedIn, loseEast, notices, returnEast, startDeclared } from "./declared.mjs";
+import { broken, cli, delays, provider, until } from "./world.mjs";
 
 const screen = process.argv[2];
 await startDeclared((await provider()).setting);
@@ -18,6 +18,9 @@ async function picture(name) {
 async function wayBack(round) {
   returnEast();
   await sees(page, "is not a standby of");
+  // The default probes notice each server at another time, and the page ignores a press while it changes.
+  const summaries = () => notices("chat").filter((notice) => JSON.stringify(notice).includes("To make them standbys"));
+  if (process.env.SCREENSHOTS) await until("all three fences", () => summaries().length >= round);
   await sees(page, "Reprotect all 3");
   assert(await isInSight(page, page.getByText("Reprotect all 3…")));
   await picture(`${round}-returned`);

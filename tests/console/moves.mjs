@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { execSync, spawn } from "node:child_process";
 import { SCREENS, browser, button, confirm, home, inspect, keep, open, press, sees, signIn } from "./browser.mjs";
-import { configure, dir, provider, shop, start, until } from "./world.mjs";
+import { cli, configure, dir, provider, shop, start, until } from "./world.mjs";
 
 const [east, west] = process.argv.slice(2);
 const redis = (port, ...more) => spawn("redis-server",
@@ -13,7 +13,8 @@ const say = (port, command) => String(execSync(`redis-cli -p ${port} ${command} 
 await until("the replica", () => say(west, "info").includes("master_link_status:up"));
 say(east, "set order 1");
 const identity = await provider();
-configure(identity.setting, (text) => text.replace(/probes\.(backup-)?api = .*\n/g, "").replace(/\[scenarios[^]*(?=\[console\])/, `
+configure(identity.setting, (text) => text.replace(/probes\.(backup-)?api = .*\n/g, "")
+  .replace('failure_domain = "us-west-2"', 'failure_domain = "us-east-2"').replace(/\[scenarios[^]*(?=\[console\])/, `
 [services.shop]
 regions = ["us-east-1", "us-west-2"]
 rto = "15m"
@@ -21,6 +22,8 @@ rpo = "10s"
 confirm_for = "300ms"
 health = "${shop}/health/{region}"
 database.redis.url = { us-east-1 = "redis://127.0.0.1:${east}", us-west-2 = "redis://127.0.0.1:${west}" }
+[readiness.places]
+"127.0.0.1" = "anywhere"
 `));
 await start();
 async function as(person) {
@@ -35,6 +38,9 @@ assert.equal(await olga.getByText("Switch over to").count(), 0, "an operator may
 await olga.close();
 await sees(alice, /At most \d/);
 await sees(alice, "1 of 1 protected");
+await cli("notify test --resolve-after 0s");
+await until("all five claims to be proved", async () => (await cli("services shop")).out.match(/: proved: /g)?.length === 5);
+await alice.reload();
 await inspect(alice);
 await keep(alice, "service");
 

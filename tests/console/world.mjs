@@ -69,13 +69,17 @@ export async function provider() {
 export const cli = (args, more = {}) => new Promise((done) => execFile(process.env.FAILOVERD, args.split(" "),
   { env: { ...env, ...more }, maxBuffer: 1 << 26 }, (error, out, err) => done({ code: error?.code ?? 0, out: out.trim(), err })));
 
+/** The manual's pictures show the default probes and `confirm_for`, and not the quick ones of the tests. */
+const forPictures = (text) => process.env.SCREENSHOTS
+  ? text.replace(/^defaults\.probe = .*\n/m, "").replace(/^confirm_for = .*/gm, 'confirm_for = "30s"') : text;
+
 export function configure(settings, edit = (same) => same) {
   const step = (name, after, effect, estimate) => `[plans.failover.steps.${name}]
 after = ${JSON.stringify(after)}
 estimate = "${estimate}"
 retry = { attempts = 1 }
 http.request = { url = "${shop}/${name}", effect = "${effect}", idempotent = true }`;
-  fs.writeFileSync(env.FAILOVERD_CONFIG, edit(`
+  fs.writeFileSync(env.FAILOVERD_CONFIG, forPictures(edit(`
 daemon = { name = "failoverd-west", mode = "approve", failure_domain = "us-west-2", state = "sqlite:${dir}/state.db", socket = "${dir}/s" }
 policy = { startup_grace = "0s", tilt_for = "100ms" }
 metrics.listen = ""
@@ -104,7 +108,7 @@ ${step("move-traffic", ["scale-api"], "route", "30s")}
 url = "http${settings.includes("tls") ? "s" : ""}://127.0.0.1:${port}"
 listen = "127.0.0.1:${port}"
 key = { env = "KEY" }
-${settings}`));
+${settings}`)));
 }
 
 export let daemon;
