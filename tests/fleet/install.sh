@@ -61,10 +61,10 @@ long           mypy==2.5.0                   -
 long           bubblewrap                    bwrap
 long           sqlite3                       sqlite3
 long           pgbackrest                    pgbackrest
-faults         dbus                          dbus-daemon
+long           dbus                          dbus-daemon
 faults         git                           git
-faults         openssh-server                /usr/sbin/sshd                                ssh
-faults         sudo                          sudo
+long           openssh-server                /usr/sbin/sshd                                ssh
+long           sudo                          sudo
 chaos          python3-dnspython             /usr/lib/python3/dist-packages/dns
 chaos          python3-psycopg2              /usr/lib/python3/dist-packages/psycopg2
 chaos          python3-pymysql               /usr/lib/python3/dist-packages/pymysql
@@ -72,7 +72,7 @@ chaos          python3-redis                 /usr/lib/python3/dist-packages/redi
 packages       mmdebstrap                    mmdebstrap
 packages       umoci                         umoci
 packages       openssh-client                ssh-keygen
-benches        haproxy                       haproxy                                       haproxy
+long,benches   haproxy                       haproxy                                       haproxy
 benches        prometheus-blackbox-exporter  prometheus-blackbox-exporter                  prometheus-blackbox-exporter
 benches        prometheus-mysqld-exporter    prometheus-mysqld-exporter                    prometheus-mysqld-exporter
 benches        prometheus-postgres-exporter  prometheus-postgres-exporter                  prometheus-postgres-exporter

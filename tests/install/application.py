@@ -81,7 +81,7 @@ def start_dns():
         run("systemctl", "start", f"dns-{address}")
     pathlib.Path("/etc/resolv.conf").unlink(missing_ok=True)
     write("/etc/resolv.conf", "nameserver 127.0.0.53\n")
-    write(ETC / "secrets/tsig.key", key, "failoverd", 0o600)
+    write(ETC / "secrets/dns.key", key, "failoverd", 0o600)
     until(30, lambda: run("getent", "hosts", "db.git.example"))
 
 
@@ -126,15 +126,16 @@ def start_databases():
 
 def set_up_ssh(guide):
     """The guide's own files, with one unit for each region, because both share a systemd."""
-    config, sudoers = re.findall(r"```text\n(.*?)```", guide, re.DOTALL)
-    write(ETC / "ssh/config", config)
+    [config] = re.findall(r"(?s)('User dr'.*?)>", guide)
+    [sudoers] = re.findall(r"'(dr ALL=.*?)'", guide)
+    write(ETC / "ssh/config", "\n".join(re.findall(r"'(.*?)'", config)) + "\n")
     run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", ETC / "ssh/key")
     shutil.chown(ETC / "ssh/key", "failoverd")
     run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", "/srv/host-key")
     write(ETC / "ssh/known_hosts", "*.git.example " + pathlib.Path("/srv/host-key.pub").read_text())
     write("/srv/authorized", (ETC / "ssh/key.pub").read_text())
-    write("/etc/sudoers.d/failoverd", "".join(sudoers.replace("gitea", f"gitea-{region}") for region in ADDRESS), mode=0o440)
-    run("usermod", "--shell", "/bin/sh", "--password", "*", "failoverd")
+    write("/etc/sudoers.d/dr", "".join(sudoers.replace("blog", f"gitea-{region}") + "\n" for region in ADDRESS), mode=0o440)
+    run("useradd", "--system", "--create-home", "--shell", "/bin/sh", "--password", "*", "dr")
     pathlib.Path("/run/sshd").mkdir(exist_ok=True)
     # systemctl asks systemd through D-Bus unless it runs as root.
     run("systemctl", "start", "dbus")
@@ -227,8 +228,7 @@ def start_daemon(service):
 [policy]\nstartup_grace = "2s"\ncool_down = "5s"\n[readiness]\nports = [3000]\nplaces = { "ns.git.example" = "anywhere" }\n[anchors]\ntcp = ["127.0.0.2:53"]
 [vantage_tls]\nca_file = "/etc/failoverd/ca.pem"\ncertificate_file = "/etc/failoverd/dr.pem"\nkey_file = "/etc/failoverd/dr.key"
 """
-    agent = 'database.postgres.agent = "https://db.{region}.git.example:7947"\ntraffic.dns'
-    write(ETC / "failoverd.toml", head + service.replace("traffic.dns", agent).replace(" gitea", " gitea-{region}"))
+    write(ETC / "failoverd.toml", head + service.replace(" blog", " gitea-{region}"))
     run("systemctl", "restart", "failoverd")
     until(60, lambda: check_protected("east"))
     until(30, lambda: run("failoverd", "readiness", "--now"))
@@ -236,7 +236,9 @@ def start_daemon(service):
 
 def cycle(case):
     guide = pathlib.Path("/run/work/own-servers.md").read_text()
-    cold, _, warm, _ = re.findall(r"```toml\n(.*?)```", guide, re.DOTALL)
+    appended, _, warm, _ = re.findall(r"```toml\n(.*?)```", guide, re.DOTALL)
+    process = appended.partition("\n\n")[0].replace("services.blog", "services.git").replace(".example", ".git.example")
+    cold = re.sub(r"database.postgres.record.*\n", "", warm) + process
     run("sh", "-c", "rm -f /usr/sbin/policy-rc.d; dpkg -i /run/work/failoverd_*.deb")
     shutil.copytree("/run/work/gitea", "/opt/gitea")
     start_dns()

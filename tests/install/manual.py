@@ -235,7 +235,7 @@ def examples(terminal: Terminal) -> None:
 def files(terminal: Terminal) -> None:
     """Checks the examples that need no daemon, on the first file of their page."""
     terminal.add_failoverd()
-    databases = ["rds", "aurora", "postgresql", "patroni", "cloudnativepg", "mysql", "redis"]
+    databases = ["rds", "aurora", "reference/postgresql-by-hand", "patroni", "cloudnativepg", "mysql", "redis"]
     procedures = ["procedures/scenarios", "procedures/plans", "procedures/actions"]
     for page in [*databases, "compute", "regional-outages", *procedures, "permissions"]:
         terminal.write("failoverd.toml", blocks("rds" if page == "permissions" else page, "toml")[0])
@@ -447,18 +447,50 @@ def quorum(terminal: Terminal) -> None:
     terminal.expect("failoverd services", "shop us-west-2")
 
 
+def haproxy(terminal: Terminal) -> None:
+    """Moves the clients of a real HAProxy there and back, and keeps them served without the daemon."""
+    terminal.start_service()
+    service = SERVICE.partition("traffic.health_switch")[0].replace("shop", "blog").replace("us-east-1", "east")
+    switches = fill(*blocks("haproxy", "toml"), {"0.0.0.0": "127.0.0.1"})
+    terminal.write("failoverd.toml", FAST + service.replace("us-west-2", "west") + switches)
+    hosts = {"app.east.example:80": "127.0.0.1:8001", "app.west.example:80": "127.0.0.1:8002", "dr.example": "127.0.0.1"}
+    terminal.write("haproxy.cfg", fill(*blocks("haproxy", "haproxy"), {**hosts, "bind :80": "bind 127.0.0.1:8080"}))
+    terminal.run("for region in east west; do echo $region >$region-app/region; done")
+    terminal.run("failoverd run 2>failoverd.log & daemon=$!")
+    terminal.expect("failoverd services", "blog east yes… west (ready)")
+    terminal.run("haproxy -db -f haproxy.cfg &>haproxy.log &")
+    client = "curl -fs 127.0.0.1:8080/region"
+    terminal.expect("cat haproxy.log", "Server west/app is DOWN")
+    terminal.run(client, "east")
+
+    # East's application still serves this file, so only the switches can have moved the client.
+    terminal.run("rm east-app/health")
+    terminal.expect(client, "west")
+    terminal.run("touch east-app/health")
+    terminal.expect("failoverd failback blog --yes --watch", "DONE")
+    terminal.expect(client, "east")
+
+    terminal.run("kill -9 $daemon")
+    terminal.expect("grep -c 'Server east/app is DOWN' haproxy.log | grep -v -x 1 && echo again", "again")
+    terminal.run(client, "east")
+    terminal.run("kill %?east-app")
+    terminal.expect(client, "west")
+
+
 def sidecar_output(terminal: Terminal) -> None:
     """Runs the sidecar's configuration without Kubernetes."""
     terminal.add_failoverd()
     [config] = re.findall(r"(?s)failoverd.toml: \|\n(.*?)---", *blocks("sidecar", "yaml"))
-    values = {"https://east.shop.example": "http://127.0.0.1:8002", ":8080/health": ":8002/health?west"}
+    values = {"https://east.shop.example": "http://127.0.0.1:8001", ":8080/health": ":8001/health?west"}
     terminal.write("failoverd.toml", fill(textwrap.dedent(config), values))
     pager = 'notify.pager.webhook.url = "http://127.0.0.1:8002"\nhealth_switch.directory = "HOME"\n'
     # Both regions are on loopback here, so the daemon cannot tell its own.
     daemon = 'daemon = { state = "sqlite:HOME/state.db", socket = "HOME/failoverd.sock", failure_domain = "west" }'
     terminal.write("conf.d/test.toml", FAST + pager + daemon)
-    terminal.run("touch health; python3 -m http.server -b 127.0.0.1 8002 &>/dev/null &")
+    terminal.run("touch health; python3 -m http.server -b 127.0.0.1 8001 &>/dev/null &")
+    terminal.start_pager()
     terminal.run("failoverd run 2>failoverd.log &")
+    terminal.expect("failoverd status", "shop")
     terminal.follow(*(block.replace("kubectl exec shop-0 -c failoverd -- ", "") for block in blocks("sidecar", "console")))
 
 

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Installs the agents with the commands of docs/postgresql.md, on two clusters that pg_createcluster has made, and moves
+# Installs the agents with the commands of docs/reference/postgresql-by-hand.md, on two clusters that pg_createcluster has made, and moves
 # the service there and back: by switchover, by failover with a rewind, and by failover with a copy.
 #
 # The servers have TLS with verify-full, included settings, a WAL disk, a tablespace, slots, a subscriber, an archive,
@@ -45,7 +45,7 @@ url() { echo "postgresql://postgres:secret@$(host "$1")/postgres?sslmode=verify-
 cluster() { on "$1" pg_ctlcluster --skip-systemctl-redirect "$version" main "${@:2}"; }
 cli() { failoverd "$@" -c "$WORK/failoverd.toml"; }
 # Prints the Nth block of shell commands in the guide.
-guide() { awk -v n="$1" '/```/ { inside = /```sh/ && ++count == n; next } inside' "$repository/docs/postgresql.md"; }
+guide() { awk -v n="$1" '/```/ { inside = /```sh/ && ++count == n; next } inside' "$repository/docs/reference/postgresql-by-hand.md"; }
 own_files() { on "$1" sh -c "cd $data; cat server.key local.d/*; readlink server.crt pg_wal pg_tblspc/*"; }
 write() { timeout 10 psql -Xq "postgresql://postgres:secret@$(host "$1"):6432" -c "BEGIN READ WRITE; INSERT INTO orders VALUES ($2); COMMIT"; }
 is_protected() { cli services --json | tee services.log | grep -Eq '"protected": ?true'; }

@@ -153,5 +153,5 @@ async fn examples_with_servers_of_their_own_are_as_the_manual_shows_them() -> Re
 
 #[tokio::test]
 async fn commands_of_the_how_to_pages_work() -> Result<()> {
-    run_script("manual.py", |script| script.args(["ci", "manual-override", "monitoring", "quorum"])).await
+    run_script("manual.py", |script| script.args(["ci", "manual-override", "monitoring", "quorum", "haproxy"])).await
 }

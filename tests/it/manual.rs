@@ -110,7 +110,7 @@ async fn postgresql_page_fails_over_and_back() -> Result<()> {
     let dns = Dns::start("shop.example", &["api 60 IN A 192.0.2.1"]).await?;
     let secrets = fleet::scratch_dir("secrets")?;
     let declared: toml::Table = toml::from_str(&pair.declaration(secrets.path())?)?;
-    secret_reference(&secrets.path().join("tsig.key"), &dns.key().secret)?;
+    secret_reference(&secrets.path().join("dns.key"), &dns.key().secret)?;
     let (agents, server) = (declared["database"]["postgres"]["agent"].to_string(), dns.addr().to_string());
     let folder = secrets.path().display().to_string();
     let values = [
@@ -118,7 +118,8 @@ async fn postgresql_page_fails_over_and_back() -> Result<()> {
         ("ns1.shop.example", server.as_str()),
         ("/etc/failoverd/secrets", folder.as_str()),
     ];
-    let mut shop = open_page("postgresql.md", &values, &format!("rpo = \"2m\"\n{}", pair.tables())).await?;
+    let mut shop =
+        open_page("reference/postgresql-by-hand.md", &values, &format!("rpo = \"2m\"\n{}", pair.tables())).await?;
     for file in ["pager.url", "chat.url"] {
         secret_reference(&secrets.path().join(file), &shop.hooks.url_for("/page"))?;
     }
