@@ -6,8 +6,9 @@ use std::path::Path;
 use regex::Regex;
 
 /// Pages that released files name. They only lead to their successors, so the index leaves them out.
-const MOVED: [&str; 11] = [
+const MOVED: [&str; 12] = [
     "actions.md",
+    "first-standby.md",
     "manual-override.md",
     "plans.md",
     "postgresql-agent.md",
@@ -20,8 +21,9 @@ const MOVED: [&str; 11] = [
     "targets.md",
 ];
 
-/// Returns the link anchor of a heading.
+/// Returns the link anchor of a heading. A heading that was renamed begins with `<a id="…"></a>`, for links from outside.
 fn heading_anchor(heading: &str) -> String {
+    let heading = heading.rsplit("</a>").next().unwrap_or(heading);
     let allowed = heading.chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
     allowed.collect::<String>().to_lowercase().replace(' ', "-")
 }
