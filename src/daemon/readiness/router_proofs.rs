@@ -142,13 +142,13 @@ impl RouterProofs {
         match action.observe(&context).await {
             Observed::Done { .. } => return Ok(Answer::HasNoWrite),
             Observed::NotDone { .. } => {}
-            _ => return Err("the router cannot be read".into()),
+            _ => return Err("the traffic provider cannot be read".into()),
         }
         let obstacle = obstacle(&self.status.borrow(), plan);
         if let Some(obstacle) = obstacle {
             return Err(format!("only a write shows whether it is allowed, and none is tried {obstacle}"));
         }
-        tracing::info!(record = %route.target, "proving the router by a write that changes nothing");
+        tracing::info!(record = %route.target, "proving the traffic provider by a write that changes nothing");
         match action.apply(&context, &Value::Null).await.map_err(|denied| denied.to_string())? {
             Applied::Accepted { .. } => Ok(Answer::Accepted),
             Applied::Refused { reason, again: false } => Ok(Answer::Refused(reason)),

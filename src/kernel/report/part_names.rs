@@ -64,7 +64,7 @@ const VERBS: [(&str, &str, &str, Side); 15] = [
 /// Returns `Redis` for the label `redis`, and `Redis 2` for `redis-2`.
 fn part_title(label: &str) -> Option<String> {
     if let Some(database) = label.strip_suffix(crate::plan::parts::RECORD_SUFFIX) {
-        return Some(format!("the name of {}", part_title(database)?));
+        return Some(format!("the DNS record of {}", part_title(database)?));
     }
     let (kind, number) = label.split_once('-').map_or((label, None), |(kind, number)| (kind, Some(number)));
     let (_, title) = KINDS.iter().find(|(name, _)| *name == kind)?;
@@ -198,7 +198,7 @@ mod tests {
         let stop = title("stop-kubernetes-2", "Deployment shop/worker to 0 replicas");
         assert_eq!(stop.as_deref(), Some("stop shop/worker in east"));
         assert_eq!(title("promote-redis-2", "").as_deref(), Some("promote Redis 2 in west"));
-        assert_eq!(title("route-postgres-record", "").as_deref(), Some("point the name of PostgreSQL at west"));
+        assert_eq!(title("route-postgres-record", "").as_deref(), Some("point the DNS record of PostgreSQL at west"));
         let resize = title_of(&"shop-east-to-west".into(), &"shop@stop-us-east-1".into(), "stop-ecs-2", "");
         assert_eq!(resize, "stop ECS 2 in us-east-1");
         // A user's own step, and one for a third region.

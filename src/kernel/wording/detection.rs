@@ -79,7 +79,7 @@ pub(crate) enum MissingQuorum<'a> {
 impl fmt::Display for MissingQuorum<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
-            Self::WitnessesSilent => f.write_str("witnesses are silent"),
+            Self::WitnessesSilent => f.write_str("witnesses do not answer"),
             Self::DomainFailed { domain, witnesses } => {
                 write!(f, "{} in {domain} does not answer, and may have gone down with it", join(witnesses, " and "))
             }

@@ -211,8 +211,8 @@ impl ServiceFact<'_> {
                 "{service}: clients go to {region}, which serves them from the database in {active}. Nothing is changed"
             ),
             Self::RouterIsSilent => format!(
-                "{service}: its router does not answer, so nothing shows where its clients go, and no move can send \
-                 them elsewhere. Check that they are served. Other services of that router are not listed"
+                "{service}: its traffic provider does not answer, so nothing shows where its clients go, and no move can send \
+                 them elsewhere. Check that they are served. Other services of that provider are not listed"
             ),
             Self::ProcessRunsTwice { probe, active, region } => format!(
                 "{service}: a process that must run only in {active} runs in {region} too ({probe}). Stop it there, and \

@@ -46,7 +46,7 @@ pub fn check_quorum(required: u32, vantages: &[VantageView]) -> Option<Finding> 
     let silent: Vec<_> =
         vantages.iter().filter(|vantage| vantage.silent).map(|vantage| vantage.name.to_string()).collect();
     let reason = format!(
-        "{required} failure domains must agree, and {} respond; silent: {}",
+        "{required} failure domains must agree, and {} respond; no response from: {}",
         responding.len(),
         if silent.is_empty() { "none".to_owned() } else { silent.join(", ") }
     );

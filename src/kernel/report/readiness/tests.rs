@@ -248,12 +248,12 @@ fn too_few_responding_domains_is_not_ready() {
     let lacking = check_quorum(2, &vantages(true, true)).unwrap();
     assert_eq!(
         lacking.verdict.reason(),
-        "2 failure domains must agree, and 1 respond; silent: c, d",
+        "2 failure domains must agree, and 1 respond; no response from: c, d",
         "two in one domain are one voice"
     );
     assert_eq!(check_quorum(1, &[vantage("a", "west", true)]), None, "it decides alone");
     assert_eq!(
         check_quorum(2, &[]).unwrap().verdict.reason(),
-        "2 failure domains must agree, and 0 respond; silent: none"
+        "2 failure domains must agree, and 0 respond; no response from: none"
     );
 }
