@@ -3,7 +3,7 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help build test test-long test-offline test-demo test-simulator build-tests check-long-requirements nightly advisories lint sim cases rustdoc servers histories mutants faults chaos fuzz packages from-source upgrade demo screenshots bench bench-detect bench-runtime bench-cost clean
+.PHONY: help build test test-long test-on-servers test-offline test-demo test-simulator build-tests check-long-requirements nightly advisories lint sim cases rustdoc servers histories mutants faults chaos fuzz packages from-source upgrade demo screenshots bench bench-detect bench-runtime bench-cost clean
 export PATH := $(PATH):$(HOME)/.cargo/bin
 
 # `make test` builds just what `cargo test` builds. The long suites need an optimized kernel, and get a build of our own
@@ -21,7 +21,7 @@ CARGO_FLAGS += --no-default-features --features all-providers
 endif
 
 # `--all-targets` leaves out the tests on servers, even beside `--test it`.
-WITH_SERVER_TESTS := --test '*' --examples --bench daemon
+WITH_SERVER_TESTS := --test '*' --bench daemon
 # Under `sudo make`, the daemons of the tests would record that person beside root.
 unexport SUDO_UID
 # rustc's allocator then causes a third of the page faults.
@@ -60,7 +60,7 @@ test-long: check-long-requirements ## The rest of what CI runs: linters, the oth
 	@tests/fleet/install.sh long
 	@cargo build $(CARGO_FLAGS) $(WITH_SERVER_TESTS)
 	@$(PHASE) 'tests as root' $(CARGO_TEST) --lib -- --ignored --skip write_fixtures
-	$(side_by_side)
+	@MAKE='$(MAKE)' tests/side_by_side.sh
 	@tests/it/slowest.py target/nextest/default/junit.xml
 
 check-long-requirements:
@@ -71,18 +71,9 @@ check-long-requirements:
 build-tests:
 	@$(HUGE_PAGES) $(PHASE) build cargo test $(CARGO_FLAGS) --no-run --lib --bins --test '*' --bench daemon
 
-# What does not depend on time gets the CPU time that the tests on servers leave, and the simulator what is left then.
-define side_by_side
-@$(UMASK); logs=$$(mktemp -d); set -m; \
-nice -n 10 $(MAKE) test-offline >"$$logs/offline" 2>&1 & offline=$$!; \
-nice -n 19 $(MAKE) test-simulator >"$$logs/simulator" 2>&1 & simulator=$$!; set +m; \
-trap 'kill -- -$$offline -$$simulator 2>/dev/null || true; rm -r "$$logs"' EXIT; failed=0; \
-$(PHASE) 'tests on servers' $(NEXTEST) --test-threads $(THREADS) -- $(ROUND_TRIPS:%=--skip %) $(AT_NIGHT:%=--skip %) || failed=$$?; \
-wait $$offline || failed=$$?; cat "$$logs/offline"; \
-$(MAKE) test-demo || failed=$$?; \
-wait $$simulator || failed=$$?; cat "$$logs/simulator"; \
-exit $$failed
-endef
+# The four parts that tests/side_by_side.sh runs.
+test-on-servers:
+	@$(UMASK); $(PHASE) 'tests on servers' $(NEXTEST) --test-threads $(THREADS) -- $(ROUND_TRIPS:%=--skip %) $(AT_NIGHT:%=--skip %)
 
 test-offline:
 	@$(PHASE) format cargo fmt --all --check
@@ -91,27 +82,15 @@ test-offline:
 
 # With the binary of the tests. `make demo` would build our crates once more, without the optional providers.
 test-demo:
-	@$(PHASE) demo $(TARGET)/debug/examples/demo
+	@$(PHASE) demo deploy/demo.py $(TARGET)/debug/failoverd
 
 test-simulator:
 	@SIM_FULL=1 SIM_HISTORIES=1 SIM_DRAWN=20 $(PHASE) histories $(CARGO_TEST) --lib -- $(HISTORIES)
 	@SIM_FULL=1 $(PHASE) leadership $(CARGO_TEST) --test engine -- leadership_seeded::
 	@SIM_FULL=1 SIM_SEEDS=500 $(PHASE) seeds $(CARGO_TEST) --test sim -- seeds_
 
-# The number of the day, so that each night plays seeds that no earlier one has played.
-NIGHT ?= $(shell echo $$(($$(date +%s) / 86400)))
-NIGHTLY := sim cases rustdoc servers faults histories chaos fuzz advisories
-
 nightly: ## All that runs each night, for hours (as root). PARTS="sim faults" runs only those
-	@failed=; for part in $(or $(PARTS),$(NIGHTLY)); do \
-	case $$part in \
-	histories) set -- EACH=100 FROM=$$(($(NIGHT) * 100000)) ;; \
-	chaos) set -- SEEDS="$$(seq -s ' ' $$(($(NIGHT) * 12)) $$(($(NIGHT) * 12 + 11)))" ;; \
-	fuzz) set -- SECONDS=300 ;; \
-	*) set -- ;; \
-	esac; \
-	$(PHASE) $$part $(MAKE) $$part "$$@" || failed+=" $$part"; done; \
-	[[ -z $$failed ]] || { echo "make: failed:$$failed" >&2; exit 1; }
+	@MAKE='$(MAKE)' tests/nightly.sh $(PARTS)
 
 advisories: ## Known vulnerabilities of the dependencies; fails without their database
 	@tests/fleet/install.sh
@@ -143,10 +122,9 @@ mutants: ## Breaks the changed lines of the kernel and the store: does a test no
 	@tests/mutants/run.sh $(FILES)
 
 faults: THREADS := $$((4 * $$(nproc)))
-faults: check-long-requirements ## The fault matrix on real processes (tests/faults/README.md), with all that CI leaves out (as root)
+faults: check-long-requirements ## The tests of the fault matrix (tests/faults/README.md) that CI leaves out (as root)
 	@tests/fleet/install.sh faults
-	@$(UMASK); names=$$(sed -nE 's/^\| [0-9].* \| `(\w+)` \|$$/\1/p' tests/faults/README.md | paste -sd '|'); \
-	$(NEXTEST) --test-threads $(THREADS) --run-ignored all -E "test(/::($$names)$$/)"
+	@$(UMASK); $(NEXTEST) --test-threads $(THREADS) --profile faults --run-ignored only
 
 lint: ## Format check, script linters and clippy
 	@cargo fmt --all --check
@@ -170,7 +148,7 @@ upgrade: check-long-requirements ## For a release: upgrades the binary of the la
 	@$(UMASK); FAILOVERD_LAST_RELEASE=$(abspath $(TARGET))/last-release/failoverd $(NEXTEST) --run-ignored all last_release_is_upgraded
 
 demo: ## A regional outage and its failover, on real servers, in a minute; SERVICES=12: with so many more services
-	@SERVICES=$(SERVICES) exec tests/demo/run.sh
+	@exec tests/demo/run.sh --services $(or $(SERVICES),0)
 
 screenshots: build ## The pictures of the README and docs/console.md, from a real browser
 	@tests/fleet/install.sh

@@ -70,7 +70,7 @@ fn each_row_of_the_matrix_has_its_test() {
     }
 }
 
-/// `make faults` runs the tests listed in the matrix, so every test that CI skips needs a row.
+/// The matrix is the only place that says which faults CI leaves out.
 #[test]
 fn ignored_tests_have_a_row_and_an_unignored_sibling() {
     let rows = matrix_rows();
