@@ -16,6 +16,7 @@ with_manual_url() {
 
 install -D -s "$binary" "$usr/bin/failoverd"
 for unit in systemd/*.{service,socket}; do with_manual_url <"$unit" | put "lib/systemd/system/${unit##*/}"; done
+install -D deploy/demo.py "$usr/share/failoverd/demo.py"
 install -D systemd/agent-unit.sh "$usr/lib/failoverd/agent-unit"
 put lib/sysusers.d/failoverd.conf <systemd/failoverd.sysusers.conf
 put lib/tmpfiles.d/failoverd.conf <systemd/failoverd.tmpfiles.conf

@@ -12,16 +12,14 @@ phase() {
   printf 'demo: %s: %d s\n' "$name" "$((SECONDS - begun))"
 }
 
-# With the dependencies that the tests use too, and without the optional providers. A release build takes twice as long,
-# and its failover is no faster, since that waits for the servers.
+# Without the optional providers. A release build takes twice as long, and its failover is no faster, since that waits for
+# the servers.
 build() {
   MALLOC_CONF=thp:always CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false \
-    cargo build --locked --no-default-features --bin failoverd --example demo
+    cargo build --locked --no-default-features --bin failoverd
 }
 
 phase 'install servers and compilers' tests/fleet/install.sh demo
 phase 'download crates' cargo fetch --locked --quiet --target "$(rustc --print host-tuple)"
 phase 'build' build
-# The daemon refuses files that a group may write.
-umask 022
-phase 'run' "${CARGO_TARGET_DIR:-target}/debug/examples/demo"
+phase 'run' deploy/demo.py "${CARGO_TARGET_DIR:-target}/debug/failoverd" "$@"

@@ -19,10 +19,10 @@ all            build-essential               gcc
 all            ca-certificates               /etc/ssl/certs/ca-certificates.crt
 all            postgresql                    /usr/lib/postgresql/@(1[3-9]|[2-9]?)/bin/postgres  postgresql
 all            python3                       /usr/bin/python3
-all            python3-venv                  /usr/lib/python3*/ensurepip/__main__.py
-all            moto==5.2.5                   -
-all            flask==3.1.3                  -
-all            flask-cors==6.0.5             -
+test,benches   python3-venv                  /usr/lib/python3*/ensurepip/__main__.py
+test,benches   moto==5.2.5                   -
+test,benches   flask==3.1.3                  -
+test,benches   flask-cors==6.0.5             -
 test,benches   curl                          curl
 long           mariadb-backup                mariadb-backup
 test,benches   mariadb-client                mariadb-dump
