@@ -3,7 +3,7 @@
 use super::inputs::ReadinessConfig;
 use kernel::model::{Finding, PlanName, Step, StepName};
 use kernel::plan::RECORD_SUFFIX;
-use providers::sdk::readiness::{CERTIFIED_NAMES, CLIENT_BESIDE_STANDBY, DIFFERENCE, NOT_PROVED};
+use providers::sdk::readiness::{CERTIFIED_NAMES, CLIENT_BESIDE_STANDBY, DIFFERENCE, NOT_PROVED, is_certified};
 
 /// Judges a finding of a database's step. A plan that is written by hand may see to its clients in any way.
 pub(super) fn judge(config: &ReadinessConfig, plan: &PlanName, step: &StepName, finding: Finding) -> Finding {
@@ -24,7 +24,9 @@ pub(super) fn judge(config: &ReadinessConfig, plan: &PlanName, step: &StepName, 
         return finding.with_measurement(DIFFERENCE, format!("client {user}")).with_measurement(NOT_PROVED, reason);
     }
     match (name, of_primary, of_standby) {
-        (Some(name), Some(own), Some(other)) if is_certified(name, &own) && !is_certified(name, &other) => {
+        (Some(name), Some(own), Some(other))
+            if is_certified(name, own.split(' ')) && !is_certified(name, other.split(' ')) =>
+        {
             let reason =
                 format!("the standby's certificate is not valid for {name}, as the primary's is: add that name");
             finding.with_measurement(DIFFERENCE, "certified names").with_measurement(NOT_PROVED, reason)
@@ -37,13 +39,6 @@ pub(super) fn judge(config: &ReadinessConfig, plan: &PlanName, step: &StepName, 
 fn moves_record_of(other: &Step, step: &StepName) -> bool {
     let part = other.name.as_str().strip_prefix("route-").and_then(|rest| rest.strip_suffix(RECORD_SUFFIX));
     part.zip(step.as_str().split_once('-')).is_some_and(|(part, (_, own))| part == own)
-}
-
-/// A wildcard stands for one label.
-fn is_certified(name: &str, certified_names: &str) -> bool {
-    let name = name.trim_end_matches('.').to_ascii_lowercase();
-    let wildcard = name.split_once('.').map(|(_, domain)| format!("*.{domain}"));
-    certified_names.split(' ').any(|own| own == name || Some(own) == wildcard.as_deref())
 }
 
 #[cfg(test)]

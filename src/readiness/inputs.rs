@@ -23,7 +23,15 @@ use providers::sdk::config::values::arn::region_from_name;
 /// The kinds of receiver that their vendors run, outside the regions of any one customer.
 const VENDORS: [&str; 5] = ["pagerduty", "opsgenie", "jsm", "slack", "teams"];
 /// Their domains. The `eu` of `events.eu.pagerduty.com` is not a region of the service.
-const VENDOR_DOMAINS: [&str; 4] = [".pagerduty.com", ".opsgenie.com", ".atlassian.com", ".slack.com"];
+const VENDOR_DOMAINS: [&str; 7] = [
+    ".pagerduty.com",
+    ".opsgenie.com",
+    ".atlassian.com",
+    ".slack.com",
+    ".logic.azure.com",
+    ".office.com",
+    ".powerplatform.com",
+];
 
 /// The plans to check, and the configuration needed to check them.
 #[derive(Clone, Debug)]
@@ -201,16 +209,13 @@ impl ReadinessConfig {
                 region => DependencyLocation::Region(region.into()),
             };
         }
-        let place = match receiver_host(route) {
+        // Mattermost takes Slack's webhooks, and a relay may stand in for any vendor. Such a host can lie in a region.
+        match receiver_host(route) {
             Some(host) if VENDOR_DOMAINS.iter().any(|domain| host.ends_with(domain)) => DependencyLocation::Anywhere,
             Some(host) => self.place_of(&host),
+            None if route.kinds().iter().any(|kind| VENDORS.contains(kind)) => DependencyLocation::Anywhere,
             None => DependencyLocation::Unsaid,
-        };
-        // Mattermost takes Slack's webhooks, and a relay may stand in for any vendor. Such a host can lie in a region.
-        if place == DependencyLocation::Unsaid && route.kinds().iter().any(|kind| VENDORS.contains(kind)) {
-            return DependencyLocation::Anywhere;
         }
-        place
     }
 
     /// Returns the service of a plan.
@@ -271,7 +276,7 @@ fn receiver_host(route: &NotifyRoute) -> Option<String> {
         NotifyRoute { pagerduty: Some(own), .. } => own.url.clone()?,
         NotifyRoute { opsgenie: Some(own), .. } => own.url.clone()?,
         NotifyRoute { jsm: Some(own), .. } => own.url.clone()?,
-        // The host of a Teams workflow names a region of Azure, which is not the service's.
+        NotifyRoute { teams: Some(own), .. } => own.url.read().ok()?,
         _ => return None,
     };
     url_host(&url)
@@ -344,6 +349,7 @@ mod tests {
         std::fs::write(&file, format!("notify.chat.slack.webhook.file = {secret:?}\n{service}")).unwrap();
         for (host, expected) in [
             ("chat.eu.shop.example", DependencyLocation::Region("eu".into())),
+            ("10.1.0.7", DependencyLocation::Unsaid),
             ("hooks.eu.slack.com", DependencyLocation::Anywhere),
         ] {
             let url = format!("https://{host}/h00k-of-a-chat");

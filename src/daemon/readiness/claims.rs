@@ -321,6 +321,9 @@ impl Judge<'_, '_> {
                 compared.push(system.as_str());
             } else if config.table.accepts.contains(&name) || config.table.accepts.contains(&of_kind) {
                 remarks.push(format!("accepted: the two sides of {title} are not compared"));
+            } else if config.is_automatic() && plans.iter().any(|own| !own.was_steady) {
+                let text = format!("the two sides of {title} have not been compared yet: `failoverd readiness --now`");
+                all.push(Evidence::missing(text, at));
             } else {
                 let remedy = format!("if you keep them alike: readiness.accepts = [\"{name}\"]");
                 all.push(Evidence::missing(format!("the two sides of {title} are not compared; {remedy}"), at));

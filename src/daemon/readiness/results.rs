@@ -42,7 +42,7 @@ pub(super) struct CheckedPlan {
     /// The time since which no check has found the plan ready, if one has found it not ready.
     failing_since: Option<WallTime>,
     /// False if it was checked in an outage, without a standby, or while its service ran elsewhere.
-    was_steady: bool,
+    pub(super) was_steady: bool,
 }
 
 impl Results {

@@ -1,4 +1,4 @@
-//! Describes what a replica does not get from its master: its settings and its modules.
+//! Describes what a replica does not get from its master: its settings, modules and commands.
 
 use std::collections::HashMap;
 use std::time::Instant;
@@ -20,6 +20,7 @@ use model::{Aspect, Finding};
 
 /// How the name of a module begins among the settings.
 const MODULE: &str = "module ";
+const COMMAND: &str = "command ";
 /// Parts of the names of the settings that differ by nature: addresses, paths, the role, and those that we set.
 /// The password of the default user is compared with the other users.
 const BY_NATURE: [&str; 17] = [
@@ -29,7 +30,7 @@ const BY_NATURE: [&str; 17] = [
     "primaryuser",
     "requirepass",
     "bind",
-    "port",
+    "-port",
     "announce",
     "file",
     "dir",
@@ -153,11 +154,29 @@ async fn describe(server: &mut MultiplexedConnection, deadline: Instant) -> Desc
         _ => None,
     };
     description.add("the modules", modules.map(|modules| modules.iter().filter_map(module).collect()));
+    description.add("the commands, which take `+command`,", fetch_commands(server, deadline).await);
     description
 }
 
+/// No setting shows the commands that `rename-command` has turned off. `COMMAND LIST` is much shorter, from Redis 7 on.
+async fn fetch_commands(server: &mut MultiplexedConnection, deadline: Instant) -> Result<Vec<Property>, Failure> {
+    let names = match query::<Vec<String>>(server, cmd("COMMAND").arg("LIST"), deadline).await {
+        Ok(names) => names,
+        Err(_) => {
+            let name = |fields: &Vec<Value>| match fields.first()? {
+                Value::BulkString(name) => Some(String::from_utf8_lossy(name).into_owned()),
+                _ => None,
+            };
+            query::<Vec<Vec<Value>>>(server, &cmd("COMMAND"), deadline).await?.iter().filter_map(name).collect()
+        }
+    };
+    // A subcommand goes with its command, and a module's commands with their module.
+    let commands = names.iter().filter(|name| !name.contains(['|', '.']));
+    Ok(commands.map(|name| Property::present(format!("{COMMAND}{}", name.to_ascii_lowercase()))).collect())
+}
+
 fn setting((name, value): (&String, &String)) -> Option<Property> {
-    if BY_NATURE.iter().any(|part| name.contains(part)) {
+    if name == "port" || BY_NATURE.iter().any(|part| name.contains(part)) {
         return None;
     }
     // A module's settings have a dot, and their names need not show a secret.

@@ -11,7 +11,7 @@ use redis::cmd;
 use super::client::query;
 use crate::sdk::clients::Failure;
 use crate::sdk::readiness::description::Objection;
-use crate::sdk::readiness::logins::{Client, Origin, Sessions, doubt, refusal};
+use crate::sdk::readiness::logins::{Client, Mismatch, Origin, Sessions};
 
 /// The words of a rule that only some versions print, and that take no right away.
 const NEUTRAL_WORDS: [&str; 4] = ["sanitize-payload", "skip-sanitize-payload", "resetchannels", "alldbs"];
@@ -128,23 +128,32 @@ pub(super) async fn objections(
 fn compare(master: &Users, replica: &Users, seen: &[Client]) -> Vec<Objection> {
     let check = |(name, own): (&String, &User)| {
         let sessions = || seen.iter().filter(|client| client.user == *name);
-        let certain = if sessions().next().is_some() { refusal } else { doubt };
+        let is_seen = sessions().next().is_some();
+        let certain = if is_seen { Mismatch::refusal } else { Mismatch::doubt };
+        // Such as the exporter on each machine, whose password is in a file there. It may connect only for a moment.
+        let has = |word: &str| own.rights.iter().any(|own| own == word);
+        let is_monitor = sessions().all(|client| client.origin.is_local())
+            && (is_seen || has("+info"))
+            && !has("+@all")
+            && !has("+@write");
+        let is_counterpart = |(other_name, other): (&String, &User)| {
+            (other_name == name || !master.contains_key(other_name)) && other.rights == own.rights
+        };
+        if is_monitor && replica.iter().any(is_counterpart) {
+            return None;
+        }
         let Some(other) = replica.get(name) else {
-            // Such as the exporter on each machine.
-            let is_counterpart =
-                |(name, other): (&String, &User)| !master.contains_key(name) && other.rights == own.rights;
-            let is_monitor = sessions().all(|client| client.origin.is_local())
-                && !own.rights.iter().any(|word| ["+@all", "+@write"].contains(&word.as_str()));
-            let is_replaced = is_monitor && replica.iter().any(is_counterpart);
-            return (!is_replaced).then(|| certain(name, format!("user {name} is present, and missing there")));
+            return Some(certain(Mismatch::Missing, name, format!("user {name} is present, and missing there")));
         };
         if !other.hashes.is_empty() && own.hashes.is_disjoint(&other.hashes) {
-            Some(certain(name, format!("user {name} has another password there")))
+            Some(certain(Mismatch::Password, name, format!("user {name} has another password there")))
         } else if !other.hashes.is_empty() && !own.hashes.is_subset(&other.hashes) {
-            Some(doubt(name, format!("user {name} lacks one of its passwords on the standby")))
+            let doubt =
+                Mismatch::Password.doubt(name, format!("user {name} lacks one of its passwords on the standby"));
+            Some(Objection { name: format!("second {}", doubt.name), ..doubt })
         } else if !other.has_rights_of(own) {
             let (own, other) = (own.rights.join(" "), other.rights.join(" "));
-            Some(doubt(name, format!("user {name} has `{own}`, and `{other}` there")))
+            Some(Mismatch::Rights.doubt(name, format!("user {name} has `{own}`, and `{other}` there")))
         } else {
             None
         }
@@ -175,6 +184,7 @@ mod tests {
             ("job on #a ~* +@all", "job on #b ~* +@all", not_proved),
             ("job off #a ~* +@all", "web on #b ~* +@all", None),
             ("east on #a -@all +info", "west on #b -@all +info", None),
+            ("east on #a -@all +info", "east on #b -@all +info", None),
             ("east on #a -@all +info", "west on #b -@all +ping", broken),
         ] {
             let users = |rule: &str| parse_user(&format!("user {rule}")).into_iter().collect();
@@ -182,5 +192,10 @@ mod tests {
             assert_eq!(objections.first().map(|own| own.harm.is_some()), expected, "{own}: {objections:?}");
             assert!(!format!("{objections:?}").contains('#'), "no hash is shown");
         }
+        let name = |other: &str| {
+            let users = |rule: &str| parse_user(&format!("user web on {rule}")).into_iter().collect();
+            compare(&users("#a ~* +@all"), &users(other), &seen).remove(0).name
+        };
+        assert_ne!(name("#a ~* +@all -flushall"), name("#b ~* +@all -flushall"), "each is accepted by itself");
     }
 }

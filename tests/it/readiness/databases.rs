@@ -71,6 +71,18 @@ async fn mysql_replica_is_compared_with_its_primary() -> Result<()> {
         let login = get_finding(&unlike, Aspect::Matches, "(login invoicer)")?;
         ensure!(login.measured["not proved"].contains("lacks the account invoicer@%"), "{login:?}");
 
+        let roles = "CREATE ROLE billing; GRANT SELECT ON shop.* TO billing; GRANT billing TO app";
+        primary.sql(&format!("{roles}; INSERT INTO shop.writes VALUES (7)")).await?;
+        eventually(crate::actions::WAIT_TIMEOUT, "the role to be replicated", async || {
+            ensure!(replica.ids().await?.contains(&7));
+            Ok(())
+        })
+        .await?;
+        let replicated = evaluate_readiness(&step, "", &clients).await?;
+        ensure!(get_finding(&replicated, Aspect::Matches, "(rights of app)").is_err(), "{replicated:?}");
+        primary.sql("SET sql_log_bin = 0; GRANT INSERT ON shop.* TO billing").await?;
+        get_finding(&evaluate_readiness(&step, "", &clients).await?, Aspect::Matches, "(rights of app)")?;
+
         // MariaDB takes a certificate only at its start.
         if product == Product::Mysql84 {
             let authority = Certificates::create(primary.dir())?;
@@ -85,6 +97,10 @@ async fn mysql_replica_is_compared_with_its_primary() -> Result<()> {
             let before = aborted().await?;
             evaluate_readiness(&step, "", &clients).await?;
             assert_eq!(aborted().await?, before, "a known certificate takes no handshake");
+
+            // Its name ends like that of a setting that differs by nature.
+            replica.sql("SET GLOBAL transaction_read_only = ON").await?;
+            get_finding(&evaluate_readiness(&step, "", &clients).await?, Aspect::Matches, "(transaction_read_only)")?;
         }
     }
     Ok(())

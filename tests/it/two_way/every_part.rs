@@ -197,7 +197,9 @@ impl Breakage {
     /// Breaks the counterpart, and returns the claim that must no longer be proved.
     async fn apply(&self, regions: &mut Regions) -> Result<&'static str> {
         match self {
-            Self::StandbyIsKilled => return regions.database.kill(1).await.map(|()| "The data is there"),
+            Self::StandbyIsKilled => {
+                return regions.database.kill(1 - regions.active).await.map(|()| "The data is there");
+            }
             Self::Denied(action) => regions.moto.deny(action, "implicitDeny").await?,
             Self::DeploymentIsDeleted(kube) => kube.delete("shop", WEST).await?,
             Self::TokenOnlyReads(api) => {
@@ -232,6 +234,11 @@ async fn check_kind(kind: &str) -> Result<()> {
     }
     finish_setup(&testbed).await?;
     expect_plain_yes(&testbed).await?;
+    // A move rewrites the settings of a database, and none of that may show as a difference.
+    if matches!(breakage, Breakage::StandbyIsKilled) {
+        testbed.switch_over().await?;
+        expect_plain_yes(&testbed).await?;
+    }
 
     let claim = breakage.apply(&mut testbed.regions).await?;
     eventually(TIMEOUT, "the claim to lose its proof", async || {

@@ -220,6 +220,25 @@ async fn routine_work_leaves_a_plain_yes_and_a_foreign_server_in_the_region_does
     testbed.wait_until_protected().await?;
     ensure!(expect_plain_yes(&testbed).await?.contains("work_mem is"), "a harmless difference is shown");
 
+    // Neither of these shows in `pg_settings`.
+    let append = |region: usize, file: &'static str, line: &'static str| {
+        let testbed = &testbed;
+        async move {
+            let path = sql(testbed, region, &[&format!("SHOW {file}")]).await?;
+            std::fs::write(&path, std::fs::read_to_string(&path)? + line)?;
+            sql(testbed, region, &["SELECT pg_reload_conf()"]).await
+        }
+    };
+    for (file, line, expected) in [
+        ("config_file", "app.tenant = 'shop'\n", "app.tenant is set, and missing there"),
+        ("ident_file", "jobs cron web\n", "the user map jobs is cron web, and missing there"),
+    ] {
+        append(0, file, line).await?;
+        expect_claim(&testbed, expected).await?;
+        append(1, file, line).await?;
+        expect_plain_yes(&testbed).await?;
+    }
+
     let create = "CREATE SERVER ledger FOREIGN DATA WRAPPER postgres_fdw OPTIONS (host 'ledger.shop.example')";
     sql(&testbed, 0, &["CREATE EXTENSION postgres_fdw", create]).await?;
     expect_claim(&testbed, "connects to ledger.shop.example, whose region is unknown").await?;

@@ -74,9 +74,9 @@ const LIMITS: [&str; 3] = ["max_connections", "max_allowed_packet", "max_prepare
 
 /// All settings but those that differ by nature: addresses, paths, positions, the role, and those that we set.
 const SETTINGS: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name NOT REGEXP \
-    '^(gtid_|report_|wsrep_|ssl_|clone_|rpl_semi_sync_)|(dir|_file|_files|_path|_basename|_index|socket|port|read_only|_address)$' \
-    AND Variable_name NOT IN ('hostname', 'server_id', 'server_uid', 'server_uuid', 'log_error', 'relay_log', \
-    'event_scheduler', 'offline_mode', 'open_files_limit')";
+    '^(gtid_|report_|wsrep_|ssl_|clone_|rpl_semi_sync_)|(dir|_file|_files|_path|_basename|_index|_socket|_port|_address)$' \
+    AND Variable_name NOT IN ('port', 'socket', 'read_only', 'super_read_only', 'hostname', 'server_id', 'server_uid', \
+    'server_uuid', 'log_error', 'relay_log', 'event_scheduler', 'offline_mode', 'open_files_limit')";
 /// Noon in winter and in summer, because one zone has many names.
 const OFFSETS: &str = "SELECT CONCAT(TIME(CONVERT_TZ('2025-01-15 12:00', '+00:00', @@GLOBAL.time_zone)), ' and ', \
     TIME(CONVERT_TZ('2025-07-15 12:00', '+00:00', @@GLOBAL.time_zone)), ' at noon UTC')";

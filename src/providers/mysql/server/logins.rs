@@ -2,13 +2,13 @@
 //! replication, or with `sql_log_bin = 0`, is not replicated, and one that is may name the primary's subnet.
 //! <https://dev.mysql.com/doc/refman/8.4/en/connection-access.html>
 
-use std::collections::HashMap;
 use std::net::IpAddr;
 
+use super::grants::Grants;
 use crate::mysql::client::Session;
 use crate::sdk::failure::Failure;
 use crate::sdk::readiness::description::Objection;
-use crate::sdk::readiness::logins::{Admission, Client, Network, Origin, Site, admission, doubt, refusal};
+use crate::sdk::readiness::logins::{Admission, Client, Mismatch, Network, Origin, Site, admission};
 
 /// The sessions of others than the server's own threads, its replicas and the daemon.
 const SESSIONS: &str = "SELECT DISTINCT USER AS name, HOST AS origin FROM information_schema.PROCESSLIST \
@@ -20,12 +20,6 @@ const ACCOUNTS: &str = "SELECT *, SHA2(authentication_string, 256) AS digest FRO
 /// MariaDB keeps the lock of an account here.
 const LOCKED: &str =
     "SELECT CONCAT(user, '@', host) FROM mysql.global_priv WHERE priv LIKE '%\"account_locked\":true%'";
-/// A checksum of each account's privileges.
-const RIGHTS: &str = "SELECT GRANTEE, BIT_XOR(CRC32(what)) AS rights FROM ( \
-    SELECT GRANTEE, PRIVILEGE_TYPE AS what FROM information_schema.USER_PRIVILEGES UNION ALL \
-    SELECT GRANTEE, CONCAT_WS(' ', PRIVILEGE_TYPE, TABLE_SCHEMA) FROM information_schema.SCHEMA_PRIVILEGES UNION ALL \
-    SELECT GRANTEE, CONCAT_WS(' ', PRIVILEGE_TYPE, TABLE_SCHEMA, TABLE_NAME) FROM information_schema.TABLE_PRIVILEGES \
-    ) AS granted GROUP BY GRANTEE";
 /// The plugin whose hashes have no salt, so that two of them differ only if the passwords do.
 const UNSALTED: &str = "mysql_native_password";
 
@@ -35,7 +29,8 @@ struct Account {
     host: String,
     plugin: String,
     digest: String,
-    rights: String,
+    /// The same for two accounts with the same privileges.
+    rights: Vec<String>,
     /// What it requires of TLS.
     tls: String,
     is_locked: bool,
@@ -76,7 +71,7 @@ impl Account {
 
     fn only_from_lost_network(&self) -> Objection {
         let Self { user, host, .. } = self;
-        doubt(
+        Mismatch::Subnet.doubt(
             user,
             format!("the standby admits {user} only from {host}, the primary's network: add an account for its own"),
         )
@@ -87,14 +82,14 @@ impl Account {
         let user = &own.user;
         let has_other_password = (&self.plugin, &self.digest) != (&own.plugin, &own.digest);
         if has_other_password && is_seen && self.plugin == UNSALTED && own.plugin == UNSALTED {
-            Some(refusal(user, format!("{user} has another password there")))
+            Some(Mismatch::Password.refusal(user, format!("{user} has another password there")))
         } else if has_other_password {
-            Some(doubt(
+            Some(Mismatch::Password.doubt(
                 user,
                 format!("the password of {user} has another hash on the standby: set it on the primary again"),
             ))
         } else if (&self.rights, &self.tls) != (&own.rights, &own.tls) {
-            Some(doubt(
+            Some(Mismatch::Rights.doubt(
                 user,
                 format!("{user} has other privileges or requirements on the standby: compare `SHOW GRANTS`"),
             ))
@@ -125,9 +120,9 @@ impl Server {
     }
 
     async fn fetch(session: &mut Session) -> Result<Self, Failure> {
-        let (rows, rights) = (session.query(ACCOUNTS).await?, session.query(RIGHTS).await?);
-        let rights: HashMap<&str, &str> = rights.iter().map(|row| (row.first(), row.text("rights"))).collect();
+        let rows = session.query(ACCOUNTS).await?;
         let is_mariadb = rows.first().is_some_and(|row| row.name("is_role").is_some());
+        let grants = Grants::fetch(session, is_mariadb).await?;
         let locked = if is_mariadb { session.query(LOCKED).await? } else { Vec::new() };
         let mut accounts = Vec::new();
         for row in rows.iter().filter(|row| row.text("is_role") != "Y") {
@@ -137,7 +132,7 @@ impl Server {
                 host: host.to_ascii_lowercase(),
                 plugin: row.text("plugin").to_owned(),
                 digest: row.text("digest").to_owned(),
-                rights: rights.get(format!("'{user}'@'{host}'").as_str()).copied().unwrap_or_default().to_owned(),
+                rights: grants.effective(user, host),
                 tls: row.text("ssl_type").to_owned(),
                 is_locked: row.text("account_locked") == "Y"
                     || row.text("password_expired") == "Y"
@@ -196,16 +191,18 @@ fn compare(primary: &Server, standby: &Server, seen: &[Client]) -> Vec<Objection
             Admission::By(other) => other.objection(own, true),
             Admission::OnlyFromLostNetwork => Some(own.only_from_lost_network()),
             Admission::Refused if !own.is_remote() && has_counterpart(own) => None,
-            Admission::Refused => {
-                Some(refusal(user, format!("it lacks an account for {user}, which logs in from {origin}")))
-            }
+            Admission::Refused => Some(
+                Mismatch::Missing.refusal(user, format!("it lacks an account for {user}, which logs in from {origin}")),
+            ),
         }
     };
     let of_account = |own: &Account| {
         let others: Vec<_> =
             standby.usable_accounts().filter(|other| other.user == own.user && other.is_remote()).collect();
         if others.is_empty() {
-            return Some(doubt(&own.user, format!("the standby lacks the account {}@{}", own.user, own.host)));
+            return Some(
+                Mismatch::Missing.doubt(&own.user, format!("the standby lacks the account {}@{}", own.user, own.host)),
+            );
         }
         let sites = (&primary.site, &standby.site);
         if own.network().is_some_and(|network| network.is_only_of_primary(sites)) {

@@ -7,6 +7,7 @@ pub(super) mod contents;
 pub(super) mod description;
 pub(super) mod epoch;
 pub(super) mod events;
+mod grants;
 pub(super) mod gtid;
 pub(super) mod layout;
 pub(super) mod log_events;

@@ -168,6 +168,14 @@ impl Session {
         self.is_superuser
     }
 
+    /// Returns the host of the server's URL.
+    pub(crate) fn host(&self) -> &str {
+        match &self.address.place {
+            ServerEndpoint::Tcp { host, .. } => host,
+            ServerEndpoint::Unix(_) => "localhost",
+        }
+    }
+
     /// Opens a session with the same server and user, and another password.
     pub(crate) async fn open_with_password(&self, password: &[u8], deadline: Instant) -> Result<Self, Failure> {
         let mut address = self.address.clone();

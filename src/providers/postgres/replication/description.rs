@@ -60,6 +60,22 @@ const OFFSETS: &str = "SELECT 'the time zone' AS name, false AS is_secret, to_ch
 /// From PostgreSQL 15.
 const COLLATIONS: &str = "SELECT 'the version of collation ' || datcollate AS name, false AS is_secret, \
     concat(max(pg_database_collation_actual_version(oid))) AS value FROM pg_database GROUP BY datcollate";
+/// Before that, the version of the C library stands for all its collations.
+const OLD_COLLATIONS: &str = "SELECT DISTINCT 'the version of collation ' || datcollate AS name, false AS is_secret, \
+    concat((SELECT max(pg_collation_actual_version(oid)) FROM pg_collation WHERE collprovider = 'c')) AS value \
+    FROM pg_database WHERE datcollate NOT IN ('C', 'POSIX') AND datcollate !~ '^C[.]'";
+/// `pg_settings` leaves out the settings that no library has defined, such as an application's `app.tenant`.
+const CUSTOM_SETTINGS: &str = "SELECT DISTINCT ON (lower(name)) lower(name) AS name, setting AS value, true AS is_secret \
+    FROM pg_file_settings WHERE name ~ '[.]' AND name !~* '^failoverd[.]' \
+    AND lower(name) NOT IN (SELECT lower(known.name) FROM pg_settings AS known) ORDER BY lower(name), seqno DESC";
+/// The maps of `pg_ident.conf`, from PostgreSQL 15. A rule of `pg_hba.conf` only names its map.
+const USER_MAPS: &str = "SELECT 'the user map ' || map_name AS name, false AS is_secret, \
+    string_agg(sys_name || ' ' || pg_username, ', ' ORDER BY sys_name, pg_username) AS value \
+    FROM pg_ident_file_mappings WHERE error IS NULL GROUP BY map_name";
+const OLD_USER_MAPS: &str = r"SELECT 'the user map ' || words[1] AS name, false AS is_secret,
+    string_agg(words[2] || ' ' || words[3], ', ' ORDER BY words[2], words[3]) AS value
+    FROM regexp_matches(concat(pg_read_file(current_setting('ident_file'), 0, 1000000, true)),
+        '^[ \t]*([^#\s]+)[ \t]+(\S+)[ \t]+([^#\s]+)', 'gn') AS words GROUP BY words[1]";
 const AVAILABLE_EXTENSIONS: &str = "SELECT name::text FROM pg_available_extensions";
 /// The databases that are searched for an extension, the newest first.
 const DATABASES: &str = "SELECT datname::text FROM pg_database WHERE datallowconn ORDER BY oid DESC LIMIT 50";
@@ -91,9 +107,28 @@ async fn describe(session: &Session, deadline: Instant) -> Result<Description, F
     let mut description = Description::from(session.query_all_as_client::<Property>(&plain, deadline).await?);
     description.add("pg_file_settings, which takes a superuser,", session.query_all(&masked, deadline).await);
     description.add(TIME_ZONE, session.query_all(OFFSETS, deadline).await);
-    let collations = session.query_all(COLLATIONS, deadline).await;
-    description.add("the versions of the collations, which PostgreSQL has from version 15,", collations);
+    let (collations, custom, maps) = tokio::join!(
+        query_either(session, [COLLATIONS, OLD_COLLATIONS], deadline),
+        session.query_all(CUSTOM_SETTINGS, deadline),
+        query_either(session, [USER_MAPS, OLD_USER_MAPS], deadline)
+    );
+    description.add("the versions of the collations", collations);
+    for (what, read) in [("pg_file_settings, which takes a superuser,", custom), ("pg_ident.conf", maps)] {
+        description.add(what, read.map(|all| all.into_iter().map(Property::or_missing).collect()));
+    }
     Ok(description)
+}
+
+/// Runs the second query on a server that is too old for the first.
+async fn query_either(
+    session: &Session,
+    [newer, older]: [&str; 2],
+    deadline: Instant,
+) -> Result<Vec<Property>, Failure> {
+    match session.query_all(newer, deadline).await {
+        Ok(properties) => Ok(properties),
+        Err(_) => session.query_all(older, deadline).await,
+    }
 }
 
 /// Returns what a difference would do to the clients.
@@ -104,6 +139,7 @@ pub(super) fn impact_of(difference: &Difference<'_>) -> Impact {
         name if name.starts_with(EXTENSION) => {
             Impact::Harm(Harm { effect: "install an extension on the standby's machine", ..Harm::EXTENSIONS })
         }
+        _ if difference.is_extra() => Impact::Harmless,
         "wal_level" if difference.standby == "logical" => Impact::Harmless,
         "ssl" if difference.standby == "on" => Impact::Harmless,
         _ if difference.is_any_of(&LIMITS.map(|(line, _)| line.name())) || difference.is_any_of(&CLIENT_LIMITS) => {

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use crate::postgres::client::Session;
 use crate::sdk::clients::Failure;
 use crate::sdk::readiness::description::Objection;
-use crate::sdk::readiness::logins::{Admission, Client, Network, Origin, Sessions, Site, admission, doubt, refusal};
+use crate::sdk::readiness::logins::{Admission, Client, Mismatch, Network, Origin, Sessions, Site, admission};
 
 const SERVER: &str = "SELECT host(inet_server_addr()) AS address, current_setting('ssl')::bool AS has_tls";
 /// The sessions of others, without those that copy the whole server. `is_own_role` marks the daemon's role.
@@ -255,7 +255,7 @@ impl Pair {
             let text = format!(
                 "the standby's pg_hba.conf admits {name} to {database} only from {address}/{bits}, the primary's network: add its own"
             );
-            Some(doubt(name, text))
+            Some(Mismatch::Subnet.doubt(name, text))
         };
         self.roles.iter().filter_map(|role| self.databases.iter().find_map(|name| check(role, name))).collect()
     }
@@ -273,7 +273,7 @@ impl Pair {
         };
         let who = format!("{user}, which logs in to {database} from {origin}");
         match admission(origin, (&self.primary.site, &self.standby.site), rule_for) {
-            Admission::By(rule) if !rule.asks_no_more_than(own, role) => Some(doubt(
+            Admission::By(rule) if !rule.asks_no_more_than(own, role) => Some(Mismatch::Method.doubt(
                 user,
                 format!(
                     "the standby's pg_hba.conf has another method or other options for {who}: {}, and {} there",
@@ -283,14 +283,19 @@ impl Pair {
             Admission::By(rule) => {
                 let is_new = |name: &&str| self.primary.rules.iter().all(|own| own.host_name() != Some(*name));
                 let name = rule.host_name().filter(|name| is_new(name) && own.host_name().is_none())?;
-                Some(doubt(user, format!("only the standby can tell whether its rule for {name} admits {who}")))
+                Some(
+                    Mismatch::Subnet
+                        .doubt(user, format!("only the standby can tell whether its rule for {name} admits {who}")),
+                )
             }
-            Admission::OnlyFromLostNetwork => Some(doubt(
+            Admission::OnlyFromLostNetwork => Some(Mismatch::Subnet.doubt(
                 user,
                 format!("the standby's pg_hba.conf admits {who}, only from the primary's network: add its own"),
             )),
             Admission::Refused if origin.is_local() && self.has_counterpart(role) => None,
-            Admission::Refused => Some(refusal(user, format!("its pg_hba.conf lacks a rule for {who}"))),
+            Admission::Refused => {
+                Some(Mismatch::Missing.refusal(user, format!("its pg_hba.conf lacks a rule for {who}")))
+            }
         }
     }
 
@@ -303,7 +308,10 @@ impl Pair {
             lacks(true) || (lacks(false) && !self.has_counterpart(role))
         };
         let (name, database) = (&role.name, self.databases.iter().find(lacks_rule)?);
-        Some(doubt(name, format!("the standby's pg_hba.conf lacks the rule that lets {name} in to {database}")))
+        Some(
+            Mismatch::Missing
+                .doubt(name, format!("the standby's pg_hba.conf lacks the rule that lets {name} in to {database}")),
+        )
     }
 
     /// True for a monitor, if the standby admits another one in its place.

@@ -31,7 +31,7 @@ async fn fetch_certificate(session: &Session, deadline: Instant) -> Result<Optio
     }
     let text = session.query_value(CERTIFICATE, deadline).await?;
     let (_, pem) = parse_x509_pem(text.as_bytes()).map_err(|_| Failure::refused("it holds no certificate"))?;
-    ServerCertificate::parse(&pem.contents).map(Some)
+    ServerCertificate::parse(&pem.contents, session.host()).map(Some)
 }
 
 pub(super) async fn fetch_certificates(

@@ -54,7 +54,12 @@ impl Property {
 
     /// Creates the property that a side has a thing, such as a module or a login.
     pub(crate) fn present(name: String) -> Self {
-        Self::new(name, PRESENT).if_unlisted(MISSING)
+        Self::new(name, PRESENT).or_missing()
+    }
+
+    /// Makes it a difference that the other side does not list the property.
+    pub(crate) fn or_missing(self) -> Self {
+        self.if_unlisted(MISSING)
     }
 
     pub(crate) fn if_unlisted(self, value: &'static str) -> Self {
@@ -136,10 +141,12 @@ impl Difference<'_> {
 impl fmt::Display for Difference<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { name, primary, standby, is_secret, .. } = self;
-        if *is_secret {
-            return write!(f, "{name} has another value there");
+        match (*primary, *standby) {
+            _ if !is_secret => write!(f, "{name} is {primary}, and {standby} there"),
+            (_, MISSING) => write!(f, "{name} is set, and {MISSING} there"),
+            (MISSING, _) => write!(f, "{name} is set only there"),
+            _ => write!(f, "{name} has another value there"),
         }
-        write!(f, "{name} is {primary}, and {standby} there")
     }
 }
 

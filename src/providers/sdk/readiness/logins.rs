@@ -77,14 +77,36 @@ impl Client {
     }
 }
 
-/// Returns the objection that the standby would refuse a client that was seen.
-pub(crate) fn refusal(user: &str, text: String) -> Objection {
-    Objection { name: format!("login {user}"), harm: Some(Harm::LOGINS), text }
+/// The way in which a login differs on the standby. Each is accepted by itself, so that accepting a user's lesser rights
+/// does not hide that it has another password later.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Mismatch {
+    /// It has no rule or account.
+    Missing,
+    Password,
+    Rights,
+    Method,
+    /// It is admitted only from the primary's network.
+    Subnet,
 }
 
-/// Returns the objection that the standby may refuse a login.
-pub(crate) fn doubt(user: &str, text: String) -> Objection {
-    Objection { harm: None, ..refusal(user, text) }
+impl Mismatch {
+    /// Returns the objection that the standby would refuse a client that was seen.
+    pub(crate) fn refusal(self, user: &str, text: String) -> Objection {
+        Objection { harm: Some(Harm::LOGINS), ..self.doubt(user, text) }
+    }
+
+    /// Returns the objection that the standby may refuse a login.
+    pub(crate) fn doubt(self, user: &str, text: String) -> Objection {
+        let name = match self {
+            Self::Missing => format!("login {user}"),
+            Self::Password => format!("password of {user}"),
+            Self::Rights => format!("rights of {user}"),
+            Self::Method => format!("method of {user}"),
+            Self::Subnet => format!("subnet of {user}"),
+        };
+        Objection { name, harm: None, text }
+    }
 }
 
 /// The sessions that a primary has now.
@@ -196,11 +218,15 @@ impl Network {
         }
     }
 
+    /// False for a single machine.
+    fn is_subnet(self) -> bool {
+        self.bits < if self.address.is_ipv4() { 32 } else { 128 }
+    }
+
     /// True for a subnet that has the primary and not its standby. Whoever logs in from it is lost with the primary.
     pub(crate) fn is_only_of_primary(self, (primary, standby): (&Site, &Site)) -> bool {
-        let is_subnet = self.bits < if self.address.is_ipv4() { 32 } else { 128 };
         let servers = primary.address.zip(standby.address);
-        is_subnet
+        self.is_subnet()
             && servers.is_some_and(|(own, other)| !own.is_loopback() && self.contains(own) && !self.contains(other))
     }
 
@@ -240,7 +266,8 @@ pub(crate) enum Admission<Rule> {
 ///
 /// Nothing says in which region an address lies. One that shares more leading bits with the primary than with the standby
 /// is taken to be lost with it. Its successor has an address that nobody knows yet, so any network counts that is nearer
-/// to the standby, or that only the standby's rules name: each region may list its own subnets.
+/// to the standby. Each region may list its own subnets, so a subnet also counts that the standby names in place of the
+/// client's. One that it names beside it, or a single machine elsewhere, is for somebody else, such as an administrator.
 pub(crate) fn admission<Rule>(
     origin: &Origin,
     (primary, standby): (&Site, &Site),
@@ -255,17 +282,24 @@ pub(crate) fn admission<Rule>(
             .is_some_and(|(own, other)| shared_bits(address, own) > shared_bits(address, other))
     };
     let is_lost = is_nearer(*address, primary, standby);
+    let is_admitted_where_it_is = rule_for(origin).is_some();
     let is_successor = |network: &&Network| {
         let is_own = !primary.networks.contains(network)
             && !network.contains(*address)
             && !primary.address.is_some_and(|own| network.contains(own));
-        !network.address.is_loopback() && (is_own || (is_lost && is_nearer(network.address, standby, primary)))
+        if network.address.is_loopback() {
+            false
+        } else if is_nearer(network.address, standby, primary) {
+            is_lost || is_own
+        } else {
+            is_own && network.is_subnet() && !is_admitted_where_it_is
+        }
     };
     let mut candidates = Vec::from_iter(if is_lost { standby.address } else { Some(*address) });
     candidates.extend(standby.networks.iter().filter(is_successor).map(|network| network.address));
     match candidates.into_iter().find_map(|candidate| rule_for(&Origin::Address(candidate))) {
         Some(rule) => Admission::By(rule),
-        None if rule_for(origin).is_some() => Admission::OnlyFromLostNetwork,
+        None if is_admitted_where_it_is => Admission::OnlyFromLostNetwork,
         None => Admission::Refused,
     }
 }
@@ -319,18 +353,24 @@ mod tests {
             let (address, bits) = text.split_once('/').unwrap();
             Network { address: address.parse().unwrap(), bits: bits.parse().unwrap() }
         };
-        let site = |address: &str, rule| Site { address: address.parse().ok(), networks: vec![network(rule)] };
+        let site = |address: &str, rules: &str| Site {
+            address: address.parse().ok(),
+            networks: rules.split(' ').map(network).collect(),
+        };
         for (from, own, other, expected) in [
             ("10.1.1.7", "10.0.0.0/8", "10.0.0.0/8", Admission::By(())),
             ("10.1.1.7", "10.1.1.0/24", "10.2.7.0/24", Admission::By(())),
             ("10.1.1.7", "10.1.1.0/24", "172.16.0.0/16", Admission::By(())),
             ("10.1.1.7", "10.1.1.0/24", "10.1.1.0/24", Admission::OnlyFromLostNetwork),
             ("10.1.1.7", "10.1.1.0/24", "10.1.0.0/16", Admission::OnlyFromLostNetwork),
+            ("10.1.1.7", "10.1.1.0/24", "10.1.1.0/24 192.168.0.0/24", Admission::OnlyFromLostNetwork),
+            ("10.1.1.7", "10.1.1.0/24", "10.1.1.0/24 10.2.7.0/24", Admission::By(())),
+            ("10.1.1.7", "10.1.1.0/24", "192.168.0.7/32", Admission::Refused),
             ("10.1.1.7", "10.1.1.0/24", "127.0.0.1/32", Admission::Refused),
             ("192.0.2.7", "192.0.2.0/24", "192.0.2.0/24", Admission::By(())),
         ] {
-            let rule_for =
-                |origin: &Origin| matches!(origin, Origin::Address(at) if network(other).contains(*at)).then_some(());
+            let admits = |address: IpAddr| other.split(' ').any(|rule| network(rule).contains(address));
+            let rule_for = |origin: &Origin| matches!(origin, Origin::Address(at) if admits(*at)).then_some(());
             let sites = (&site("10.1.5.1", own), &site("10.2.5.1", other));
             assert_eq!(admission(&client("web", from).origin, sites, rule_for), expected, "{from}, {own}, {other}");
         }

@@ -100,6 +100,14 @@ pub fn spares_service(finding: &Finding) -> bool {
         .is_some_and(|name| name.ends_with("replication_slots") || names.contains(&name.as_str()))
 }
 
+/// True if a certificate with these names is valid for `host`. A wildcard stands for one label.
+#[doc(hidden)]
+pub fn is_certified<'a>(host: &str, mut names: impl Iterator<Item = &'a str>) -> bool {
+    let host = host.trim_end_matches('.').to_ascii_lowercase();
+    let wildcard = host.split_once('.').map(|(_, domain)| format!("*.{domain}"));
+    names.any(|name| name == host || Some(name) == wildcard.as_deref())
+}
+
 /// Creates the finding for a problem that does not stop the step, and that an operator may accept under `name`.
 pub(crate) fn acceptable_finding(subject: String, aspect: Aspect, name: &str, problem: String) -> Finding {
     Finding::not_ready(subject, aspect, problem).with(ACCEPT_AS, name)

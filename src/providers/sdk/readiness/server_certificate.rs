@@ -11,7 +11,7 @@ use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::parse_x509_certificate;
 
 use super::description::{Comparison, Objection};
-use super::{CERTIFIED_NAMES, COMPARED};
+use super::{CERTIFIED_NAMES, COMPARED, is_certified};
 use crate::sdk::config::ClientCertificate;
 use crate::sdk::failure::{Failure, format_error_chain, one_line};
 use crate::sdk::net::tls::{ClientSettings, TrustStore, VerifyMode};
@@ -31,10 +31,12 @@ pub(crate) struct ServerCertificate {
     is_generated: bool,
     is_valid: bool,
     dns_names: Vec<String>,
+    /// The host at which the daemon reaches the server.
+    host: String,
 }
 
 impl ServerCertificate {
-    pub(crate) fn parse(der: &[u8]) -> Result<Self, Failure> {
+    pub(crate) fn parse(der: &[u8], host: &str) -> Result<Self, Failure> {
         let (_, own) = parse_x509_certificate(der).map_err(|_| Failure::refused("it is no certificate"))?;
         let (mut issuer_key, mut dns_names) = (None, Vec::new());
         for extension in own.extensions() {
@@ -59,7 +61,14 @@ impl ServerCertificate {
         }
         let issuer = own.issuer().to_string();
         let is_generated = own.issuer() == own.subject() || issuer.contains(GENERATED_AUTHORITY);
-        Ok(Self { issuer, issuer_key, is_generated, is_valid: own.validity().is_valid(), dns_names })
+        Ok(Self {
+            issuer,
+            issuer_key,
+            is_generated,
+            is_valid: own.validity().is_valid(),
+            dns_names,
+            host: host.to_owned(),
+        })
     }
 
     /// Makes a handshake only to read the certificate, and sends nothing afterwards. The caller bounds the time.
@@ -73,7 +82,11 @@ impl ServerCertificate {
         let stream = TlsConnector::from(TRUST_STORE.client_config(settings)?).connect(name, stream).await;
         let stream = stream.map_err(|error| Failure::retryable(format_error_chain(&error)))?;
         let presented = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-        Self::parse(presented.ok_or_else(|| Failure::refused("the server has presented none"))?)
+        Self::parse(presented.ok_or_else(|| Failure::refused("the server has presented none"))?, host)
+    }
+
+    fn names_its_host(&self) -> bool {
+        is_certified(&self.host, self.dns_names.iter().map(String::as_str))
     }
 
     fn is_verified_by_clients(&self) -> bool {
@@ -88,25 +101,33 @@ pub(crate) struct Certificates {
 }
 
 impl Certificates {
-    fn problem(&self) -> Option<String> {
-        let own = self.primary.as_ref()?;
-        let Some(other) = &self.standby else {
-            return Some("the primary offers TLS, and the standby does not: give it a certificate".to_owned());
+    /// Each has a name of its own, so that accepting another issuer does not hide that the certificate expires later.
+    fn objections(&self) -> Vec<Objection> {
+        let objection = |name: &str, text: String| Objection { name: name.to_owned(), harm: None, text };
+        let (own, other) = match (&self.primary, &self.standby) {
+            (Some(own), Some(other)) if own.is_verified_by_clients() => (own, other),
+            (Some(_), None) => {
+                let text = "the primary offers TLS, and the standby does not: give it a certificate";
+                return vec![objection("TLS", text.to_owned())];
+            }
+            _ => return Vec::new(),
         };
-        let has_other_key =
-            own.issuer_key.as_ref().zip(other.issuer_key.as_ref()).is_some_and(|(own, other)| own != other);
+        let mut objections = Vec::new();
         let untrusted = format!("clients may not trust the standby's certificate: the issuer is {}", own.issuer);
-        if !own.is_verified_by_clients() {
-            None
-        } else if own.issuer != other.issuer {
-            Some(format!("{untrusted}, and {} there", other.issuer))
-        } else if has_other_key {
-            Some(format!("{untrusted}, and another authority of that name there"))
-        } else if !other.is_valid {
-            Some("the standby's certificate has expired, or is not valid yet: renew it".to_owned())
-        } else {
-            None
+        if own.issuer != other.issuer {
+            objections.push(objection("certificate", format!("{untrusted}, and {} there", other.issuer)));
+        } else if own.issuer_key.as_ref().zip(other.issuer_key.as_ref()).is_some_and(|(own, other)| own != other) {
+            objections.push(objection("certificate", format!("{untrusted}, and another authority of that name there")));
         }
+        if !other.is_valid {
+            let text = "the standby's certificate has expired, or is not valid yet: renew it";
+            objections.push(objection("expired certificate", text.to_owned()));
+        }
+        if own.names_its_host() && !other.names_its_host() {
+            let text = format!("the standby's certificate is not valid for its host {}: add that name", other.host);
+            objections.push(objection("certified host", text));
+        }
+        objections
     }
 
     /// Each server has a name of its own, so different names are no objection. The daemon knows which name moves.
@@ -126,8 +147,33 @@ impl Certificates {
 /// Returns the findings about the certificates, or one that says that `source` could not be read.
 pub(crate) fn findings(comparison: &Comparison<'_>, source: &str, read: Result<Certificates, Failure>) -> Vec<Finding> {
     let names = read.as_ref().ok().and_then(|pair| pair.names(comparison));
-    let objection = |text| Objection { name: "certificate".into(), harm: None, text };
-    let mut findings = comparison.findings_of(source, read.map(|pair| Vec::from_iter(pair.problem().map(objection))));
+    let mut findings = comparison.findings_of(source, read.map(|pair| pair.objections()));
     findings.extend(names);
     findings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn copy_of_the_certificate_does_not_name_the_standby() {
+        let server = |host: &str, name: &str| ServerCertificate {
+            issuer: "CN=shop".into(),
+            issuer_key: None,
+            is_generated: false,
+            is_valid: true,
+            dns_names: vec![name.into()],
+            host: host.into(),
+        };
+        for (own, other, expected) in [
+            ("east.shop.example", "east.shop.example", 1),
+            ("east.shop.example", "west.shop.example", 0),
+            ("*.shop.example", "*.shop.example", 0),
+            ("db.shop.example", "db.shop.example", 0),
+        ] {
+            let (primary, standby) = (Some(server("east.shop.example", own)), Some(server("west.shop.example", other)));
+            assert_eq!(Certificates { primary, standby }.objections().len(), expected, "{own}, {other}");
+        }
+    }
 }
