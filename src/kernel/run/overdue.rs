@@ -1,4 +1,4 @@
-//! Pages when a slow step puts the RTO at risk, when the RTO is missed, and when a reprotect makes no progress.
+//! Pages when a step keeps failing or puts the RTO at risk, when the RTO is missed, and when a reprotect makes no progress.
 
 use std::time::Duration;
 
@@ -8,13 +8,15 @@ use crate::decide::placement::observe::run::{interrupted_at, overrun_time};
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;
-use crate::model::{Importance, MonoTime, NoticeKind, Now, Purpose, Work};
+use crate::model::{Applied, Importance, MonoTime, NoticeKind, Now, Purpose, Work};
 use crate::notify::context::Emitter;
 use crate::plan::critical_path;
+use crate::report::run_schedule::PATIENCE;
 use crate::run::context::RunContext;
 use crate::run::state::activity::ActivityState;
 use crate::run::state::driver::Driver;
 use crate::run::steps::end::stop_of;
+use crate::run::steps::retry::is_optional;
 use crate::run::title::step_title;
 use crate::wording::{Lateness, RunFact, SlowStep, StepTitle};
 
@@ -45,7 +47,9 @@ pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driv
     let time_left = has_rto.then(|| (run.outage_start + run.rto.get()).since(now.wall));
     let due = time_left.filter(|time_left| !time_left.is_zero()).map(|time_left| now.mono + time_left);
     let has_passed = std::mem::replace(&mut driver.overdue.is_ahead, due.is_some()) && due.is_none();
-    let slowest = first_overrun(cx.inputs(), run, driver);
+    let failing = first_failing(run, driver);
+    let holding = failing.filter(|(at, _)| *at <= now.mono);
+    let slowest = holding.or_else(|| first_overrun(cx.inputs(), run, driver));
     if due.is_none() && slowest.is_some_and(|(at, _)| now.mono < at) {
         driver.overdue.has_warned = false;
     }
@@ -53,10 +57,13 @@ pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driv
     let overrun = if cx.is_suspended(&run.id) { None } else { slowest };
     let warn_at = overrun.map(|(at, _)| match due {
         // Warn early enough to leave an operator a quarter of the RTO.
-        Some(due) if at <= now.mono => at.max(due.minus(remaining_estimate(run) + run.rto.get() / 4)),
+        Some(due) if at <= now.mono && holding.is_none() => {
+            at.max(due.minus(remaining_estimate(run) + run.rto.get() / 4))
+        }
         _ => at,
     });
-    driver.overdue.wake = due.into_iter().chain(warn_at.filter(|at| now.mono < *at)).min();
+    let upcoming = warn_at.into_iter().chain(failing.map(|(at, _)| at)).filter(|at| now.mono < *at);
+    driver.overdue.wake = upcoming.chain(due).min();
     let (id, rto) = (run.id.clone(), run.rto.get());
     let (lateness, step) = match slowest {
         _ if has_passed => {
@@ -67,6 +74,7 @@ pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driv
             let lateness = match (time_left, due) {
                 (None, _) if !run.is_planned() => Lateness::Stalls,
                 (None, _) => Lateness::StallsInPlannedMove,
+                (Some(_), Some(_)) if holding.is_some() => Lateness::Stalls,
                 (Some(left), Some(_)) => Lateness::MayMiss { rto, left },
                 (Some(_), None) => Lateness::StallsPast { rto },
             };
@@ -112,6 +120,26 @@ fn check_progress(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) {
         RunFact::ReprotectStalls { step: slow_step(now, run, driver, index, &step_title(run, index)), advice }.of(&id);
     driver.overdue.has_warned = true;
     cx.notify_run(now, NoticeKind::RunOverdue, Importance::Page, &id, subject);
+}
+
+/// Returns the step that has met only errors for the longest, and the time from which that holds the recovery up. Such an
+/// error usually needs a person, so the page does not wait until the RTO is at risk. The run does not depend on an
+/// optional step.
+fn first_failing(run: &RunLedger, driver: &Driver) -> Option<(MonoTime, StepIndex)> {
+    let failing = |index: StepIndex| {
+        let (step, activity) = (&run.plan.steps[index], &driver.steps[index]);
+        let is_unaccepted = matches!(
+            run.steps[index].state,
+            StepState::Pending
+                | StepState::Intended
+                | StepState::Applied(Applied::Refused { .. } | Applied::Unknown { .. })
+        );
+        let has_only_errors = is_unaccepted && activity.last_error.is_some() && activity.progressed.is_none();
+        let is_needed = !is_optional(step) && !step.terms.post_recovery;
+        let started = activity.started?;
+        (has_only_errors && is_needed && !activity.has_resumed).then(|| (started + PATIENCE, index))
+    };
+    run.step_indexes().filter_map(failing).min()
 }
 
 /// Returns the time and index of the running step that overruns first. Steps that wait for an operator have already

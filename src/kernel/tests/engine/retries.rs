@@ -177,18 +177,33 @@ fn fence_of_unreachable_primary_fails_fast() {
 }
 
 #[test]
-fn pages_when_rto_is_at_risk_and_when_missed() {
+fn step_that_only_meets_errors_pages_after_a_minute() {
     let mut harness = with_default_retries(|settings| {
         settings.plans[0].steps.iter_mut().for_each(|step| step.timeout = HumanDuration::secs(600))
     });
     harness.script_always("route", Phase::Observe, &unavailable());
     harness.start_outage();
-    harness.run_for(200);
+    harness.run_for(55);
     assert_eq!(step_detail(&harness, "route"), "503 ServiceUnavailable");
+    assert_eq!(pages(&harness, NoticeKind::RunOverdue), [""; 0]);
+    harness.run_for(200);
+    let [page] = &pages(&harness, NoticeKind::RunOverdue)[..] else { panic!("{:?}", harness.notices) };
+    assert!(page.contains("makes no progress: step route has taken 1 min "), "{page}");
+    assert!(page.contains("503 ServiceUnavailable"), "{page}");
+}
+
+#[test]
+fn pages_when_rto_is_at_risk_and_when_missed() {
+    let mut harness = with_default_retries(|settings| {
+        settings.plans[0].steps.iter_mut().for_each(|step| step.timeout = HumanDuration::secs(600))
+    });
+    harness.script_always("route", Phase::Verify, &Reply::Hang);
+    harness.start_outage();
+    harness.run_for(200);
     assert_eq!(pages(&harness, NoticeKind::RunOverdue), [""; 0]);
     harness.run_for(300);
     let [at_risk, missed] = &pages(&harness, NoticeKind::RunOverdue)[..] else { panic!("{:?}", harness.notices) };
-    assert!(at_risk.contains("may miss the RTO of 5 min") && at_risk.contains("503 ServiceUnavailable"), "{at_risk}");
+    assert!(at_risk.contains("may miss the RTO of 5 min"), "{at_risk}");
     assert!(missed.contains("has not recovered within the RTO of 5 min: step route has taken"), "{missed}");
     assert_eq!(
         harness.notices_of(NoticeKind::RunOverdue)[1].at.since(harness.latest_run().outage_start).as_secs(),
