@@ -6,7 +6,7 @@ use crate::decide::approval::authorization::current_authorization;
 use crate::decide::approval::prompt::no_quorum_reason;
 use crate::decide::approval::request::{is_asked_in_auto, request_approval};
 use crate::decide::context::{DecideContext, Inputs};
-use crate::decide::deadline::{is_loss_growing, loss_near_rpo, time_to_answer, time_within_rpo};
+use crate::decide::deadline::{deadline_shown, is_loss_growing, loss_near_rpo, time_to_answer, time_within_rpo};
 use crate::decide::guards::admit::{NotAdmitted, Occasion, Request, admit};
 use crate::decide::guards::correlate::explain_choice;
 use crate::decide::guards::evaluate::{all_guards, first_blocking_stage, startup_grace_guard};
@@ -195,9 +195,16 @@ pub(crate) fn next_step<'a>(
     let cx = GuardContext { inputs, now, scenario, incident: None };
     let acts = effective_mode(inputs.settings, inputs.ledger, scenario) != Mode::AlertOnly;
     match decision {
-        PolicyDecision::Hold(reason) if acts => NextStep::Waits { decision, advice: ways_out(cx, id, reason) },
+        PolicyDecision::Hold(reason) if acts => {
+            NextStep::Waits { decision: Cow::Borrowed(decision), advice: ways_out(cx, id, reason) }
+        }
         // The commands are the same before and after the deadline.
-        PolicyDecision::AskApproval { .. } => NextStep::Waits { decision, advice: ways_out(cx, id, &Hold::NoAnswer) },
+        PolicyDecision::AskApproval { until } => {
+            let incident = inputs.ledger.incidents.get(id);
+            let until = incident.map_or(*until, |incident| deadline_shown(inputs, now, scenario, incident, *until));
+            let decision = Cow::Owned(PolicyDecision::AskApproval { until });
+            NextStep::Waits { decision, advice: ways_out(cx, id, &Hold::NoAnswer) }
+        }
         _ => NextStep::AlertOnly,
     }
 }

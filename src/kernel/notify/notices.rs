@@ -10,7 +10,7 @@ use crate::notify::inputs::NotifyInputs;
 use crate::notify::receivers::{default_receivers, incident_receivers, is_customer_facing};
 use crate::notify::situation::summarize;
 use crate::report::part_names::line_for_page;
-use crate::wording::names::shown_timeline;
+use crate::wording::names::{shown_timeline, without_deadline};
 use crate::wording::{About, Headline};
 
 /// Builds a notice, optionally about an incident.
@@ -95,7 +95,7 @@ fn format_timeline(now: Now, incident: &Incident, run: Option<&RunLedger>) -> St
                 Some(run) => line_for_page(&run.scenario, &run.plan, line)?,
                 None => line,
             };
-            Some(format!("{} {}", format_clock_seconds(now.wall, at), text::escape_line(&line)))
+            Some(format!("{} {}", format_clock_seconds(now.wall, at), text::escape_line(&without_deadline(line))))
         });
     let mut lines: Vec<String> = newest.take(12).collect();
     lines.reverse();

@@ -1,5 +1,6 @@
 //! What an operator can do next: each choice with its cost and its command.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::time::Duration;
 
@@ -230,7 +231,7 @@ impl fmt::Display for CommandLine<'_> {
 /// Where the failover of an open incident stands.
 #[derive(Debug)]
 pub(crate) enum NextStep<'a> {
-    Waits { decision: &'a PolicyDecision, advice: Advice },
+    Waits { decision: Cow<'a, PolicyDecision>, advice: Advice },
     AlertOnly,
 }
 

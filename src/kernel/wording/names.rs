@@ -250,6 +250,19 @@ pub(crate) fn shown_timeline(lines: &[(WallTime, String)], service: Option<&Serv
     shown
 }
 
+/// Removes the time from a timeline's line about an approval. The journal has the time at which `on_no_answer` applies,
+/// and a page gives an earlier one that leaves room for the TTL.
+pub(crate) fn without_deadline(line: String) -> String {
+    let is_about_approval = ["decision: waiting for approval until ", "approval requested for plan "]
+        .iter()
+        .any(|start| line.starts_with(start));
+    let parts = line.split_once(" until ").and_then(|(before, rest)| Some((before, rest.split_once(" UTC")?.1)));
+    match parts {
+        Some((before, after)) if is_about_approval => format!("{before}{after}"),
+        _ => line,
+    }
+}
+
 /// Rewords the lines of a timeline that name a scenario. They are stored, so they cannot change where they are made.
 fn timeline_line(line: &str, service: Option<&ServiceName>) -> String {
     let reworded = ["incident opened: ", "another target was chosen: scenario "].iter().find_map(|start| {

@@ -73,7 +73,14 @@ fn every_advice() {
         render(source, "Caveat", &caveats, |caveat| Offer { caveat: Some(caveat.clone()), ..offer() }.to_string()),
         display(source, "Cost", &costs),
         render(source, "Remedy", &remedies, |&remedy| CommandLine { service, region, remedy }.to_string()),
-        display(source, "NextStep", &[NextStep::Waits { decision, advice: run_in_west() }, NextStep::AlertOnly]),
+        display(
+            source,
+            "NextStep",
+            &[
+                NextStep::Waits { decision: std::borrow::Cow::Borrowed(decision), advice: run_in_west() },
+                NextStep::AlertOnly,
+            ],
+        ),
     ];
     insta::assert_snapshot!(sections.concat());
 }

@@ -76,7 +76,10 @@ fn about_outages(about: About<'_>) -> String {
         &Divergence { old: "shop-db-east".into(), new: "shop-db-west".into(), writes, time: Some(RTO), seen: NOW };
     let (id, probes, extent, now) = ("INC-20261230-001", std::slice::from_ref(probe), None, NOW);
     let (lag, advice) = (lag_above_rpo(), &advice::run_in_west());
-    let next = &NextStep::Waits { decision: &PolicyDecision::AskApproval { until: SOON }, advice: advice.clone() };
+    let next = &NextStep::Waits {
+        decision: std::borrow::Cow::Owned(PolicyDecision::AskApproval { until: SOON }),
+        advice: advice.clone(),
+    };
     let predicted = &PredictedLoss { time: Some(HumanDuration::secs(2)), writes: Writes::default() };
     let patroni = Hold::LowerLayersFirst { layer: "Patroni".into(), until: SOON };
     let facts = [
