@@ -54,7 +54,7 @@ impl Groups {
 }
 
 #[derive(Default)]
-struct State {
+struct Sharing {
     groups: Groups,
     /// For each lead: the probes that the engine wants at their fast pace.
     fast: HashMap<ProbeName, HashSet<ProbeName>>,
@@ -64,7 +64,7 @@ struct State {
 #[derive(Clone)]
 pub(crate) struct Attempts {
     runner: RunnerHandle,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<Sharing>>,
 }
 
 impl Attempts {
@@ -76,7 +76,7 @@ impl Attempts {
         &self.runner
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, Sharing> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -86,14 +86,14 @@ impl Attempts {
 
     /// Takes the groups of a new configuration. `exists` is true for its probes.
     pub(crate) fn regroup(&self, groups: Groups, exists: impl Fn(&ProbeName) -> bool) {
-        let before = std::mem::replace(&mut *self.lock(), State { groups, fast: HashMap::new() });
+        let before = std::mem::replace(&mut *self.lock(), Sharing { groups, fast: HashMap::new() });
         before.fast.keys().for_each(|lead| self.runner.set_pace(lead, Pace::Normal));
         before.fast.values().flatten().filter(|probe| exists(probe)).for_each(|probe| self.set_pace(probe, true));
     }
 
     /// Executes [`kernel::EngineEffect::Pace`]. A group is fast while any of its probes is.
     pub(crate) fn set_pace(&self, probe: &ProbeName, is_fast: bool) {
-        let State { groups, fast } = &mut *self.lock();
+        let Sharing { groups, fast } = &mut *self.lock();
         let lead = groups.lead_of(probe);
         let members = fast.entry(lead.clone()).or_default();
         if is_fast {

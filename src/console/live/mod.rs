@@ -72,7 +72,7 @@ pub(super) struct Live {
     map: Option<map::Map>,
     list: Option<listing::Listing>,
     lag: Option<lag::LagChart>,
-    timeline: Vec<timeline::Entry>,
+    timeline: Vec<timeline::TimelineEntry>,
 }
 
 impl Live {

@@ -17,7 +17,7 @@ use kernel::report::part_names::step_title;
 const MAX_ENTRIES: [usize; 2] = [8, 30];
 
 #[derive(Serialize)]
-pub(super) struct Entry {
+pub(super) struct TimelineEntry {
     at: WallTime,
     clock: String,
     subject: String,
@@ -36,7 +36,7 @@ struct Group<'a> {
 }
 
 /// Returns the newest entries, newest first.
-pub(super) fn entries(cx: &Inputs<'_>) -> Vec<Entry> {
+pub(super) fn entries(cx: &Inputs<'_>) -> Vec<TimelineEntry> {
     let incidents = cx.incidents();
     let runs = cx.snapshot.records.runs.iter().chain(cx.status.active_runs());
     let runs: HashMap<_, _> = runs.map(|run| (&run.id, run)).collect();
@@ -83,7 +83,7 @@ pub(super) fn entries(cx: &Inputs<'_>) -> Vec<Entry> {
             Kind::Success => Tone::Good,
             Kind::Note | Kind::Detail => Tone::Plain,
         };
-        Entry { at: group.at, clock: format_clock_seconds(cx.now, group.at), subject, text, tone }
+        TimelineEntry { at: group.at, clock: format_clock_seconds(cx.now, group.at), subject, text, tone }
     };
     groups.into_iter().take(MAX_ENTRIES[usize::from(!cx.is_overview())]).map(entry).collect()
 }

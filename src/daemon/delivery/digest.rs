@@ -7,7 +7,7 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use super::order::{Entry, Queue};
+use super::order::{PendingNotice, Queue};
 use super::route::{ReceiverKind, Route};
 use kernel::model::time_format::format_deadline;
 use kernel::model::{EventName, Importance, Notice, NoticeKind, RegionName, ScenarioName, Severity, WallTime};
@@ -87,10 +87,10 @@ pub(super) fn next_batch<'a>(queue: &Queue<'a>, route: &Route, severities: &[Sev
     }
     let is_public = route.audience.is_public();
     let is_backlog = queue.len() >= BACKLOG_THRESHOLD;
-    let is_fresh_page = |entry: &Entry<'_>| entry.is_page() && entry.item.attempts < MAX_GROUPED_ATTEMPTS;
+    let is_fresh_page = |entry: &PendingNotice<'_>| entry.is_page() && entry.item.attempts < MAX_GROUPED_ATTEMPTS;
     let chosen = is_backlog.then(|| queue.first(true, is_fresh_page)).flatten().unwrap_or(first);
     // One message changes one alert or one public incident.
-    let can_join = |entry: &Entry<'_>| {
+    let can_join = |entry: &PendingNotice<'_>| {
         let is_same_change = entry.alert.key == chosen.alert.key && entry.alert.status == chosen.alert.status;
         entry.item.attempts < MAX_GROUPED_ATTEMPTS && (is_same_change || !(is_public || route.keeps_alerts()))
     };

@@ -28,14 +28,14 @@ enum Lane<'a> {
 }
 
 /// A pending notice with its alert.
-pub(super) struct Entry<'a> {
+pub(super) struct PendingNotice<'a> {
     pub(super) item: &'a OutboxItem,
     pub(super) alert: Alert,
     /// The position in the outbox's order of delivery.
     position: usize,
 }
 
-impl Entry<'_> {
+impl PendingNotice<'_> {
     fn lane(&self) -> Option<Lane<'_>> {
         match (self.alert.key.cause, &self.item.notice.incident) {
             (AlertCause::Outage, _) => Some(Lane::Alert(&self.alert.key)),
@@ -53,15 +53,16 @@ impl Entry<'_> {
 /// One receiver's pending notices.
 pub(super) struct Queue<'a> {
     /// Oldest first.
-    entries: Vec<Entry<'a>>,
+    entries: Vec<PendingNotice<'a>>,
     bypassed: &'a Bypassed,
 }
 
 impl<'a> Queue<'a> {
     /// `pending` is in the outbox's order of delivery.
     pub(super) fn new(pending: &'a [OutboxItem], bypassed: &'a Bypassed) -> Self {
-        let entry = |(position, item): (usize, &'a OutboxItem)| Entry { item, alert: item.notice.alert(), position };
-        let mut entries: Vec<Entry<'a>> = pending.iter().enumerate().map(entry).collect();
+        let entry =
+            |(position, item): (usize, &'a OutboxItem)| PendingNotice { item, alert: item.notice.alert(), position };
+        let mut entries: Vec<PendingNotice<'a>> = pending.iter().enumerate().map(entry).collect();
         entries.sort_unstable_by_key(|entry| entry.item.id);
         Self { entries, bypassed }
     }
@@ -71,17 +72,30 @@ impl<'a> Queue<'a> {
     }
 
     /// Returns the first notice for which `is_wanted` is true and that waits for no other.
-    pub(super) fn first(&self, pages_first: bool, is_wanted: impl Fn(&Entry<'a>) -> bool) -> Option<&Entry<'a>> {
+    pub(super) fn first(
+        &self,
+        pages_first: bool,
+        is_wanted: impl Fn(&PendingNotice<'a>) -> bool,
+    ) -> Option<&PendingNotice<'a>> {
         self.walk(pages_first, false, is_wanted).into_iter().min_by_key(|entry| entry.position)
     }
 
     /// Returns the notices for which `is_wanted` is true and that wait for none but each other, oldest first.
-    pub(super) fn group(&self, pages_first: bool, is_wanted: impl Fn(&Entry<'a>) -> bool) -> Vec<&'a OutboxItem> {
+    pub(super) fn group(
+        &self,
+        pages_first: bool,
+        is_wanted: impl Fn(&PendingNotice<'a>) -> bool,
+    ) -> Vec<&'a OutboxItem> {
         self.walk(pages_first, true, is_wanted).into_iter().map(|entry| entry.item).collect()
     }
 
     /// With `pages_first`, a page overtakes informational updates.
-    fn walk(&self, pages_first: bool, is_group: bool, is_wanted: impl Fn(&Entry<'a>) -> bool) -> Vec<&Entry<'a>> {
+    fn walk(
+        &self,
+        pages_first: bool,
+        is_group: bool,
+        is_wanted: impl Fn(&PendingNotice<'a>) -> bool,
+    ) -> Vec<&PendingNotice<'a>> {
         let mut lanes: HashMap<Lane<'_>, Overtaking> = HashMap::new();
         let mut statuses: HashSet<(&AlertKey, AlertStatus)> = HashSet::new();
         let mut ready = Vec::new();

@@ -12,7 +12,7 @@ use kube::core::ApiResource;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::resource::{FENCED_INSTANCES, Handle, RETAINED_BYTES, RETAINED_VOLUMES, State, clusters};
+use super::resource::{ClusterObject, FENCED_INSTANCES, Handle, RETAINED_BYTES, RETAINED_VOLUMES, clusters};
 use super::settings::{CloudnativepgRejoin, MANIFEST_SUFFIX};
 use crate::kubernetes::api::cluster::MAX_CHANGED_OBJECTS;
 use crate::kubernetes::api::markers;
@@ -83,7 +83,11 @@ fn parse_record(stored: &DynamicObject) -> Option<Record> {
 }
 
 /// True if an attempt has created this Cluster, and ended before it had handed the Services over.
-pub(super) async fn is_unfinished(handle: &Handle, context: &ActionContext, state: &State) -> Result<bool, Failure> {
+pub(super) async fn is_unfinished(
+    handle: &Handle,
+    context: &ActionContext,
+    state: &ClusterObject,
+) -> Result<bool, Failure> {
     let record = find_record(handle, context).await?.as_ref().and_then(parse_record);
     Ok(record.is_some_and(|record| is_successor(&state.0, &record)))
 }
@@ -118,7 +122,7 @@ async fn delete(
     }
 }
 
-fn archives_wal(state: &State) -> bool {
+fn archives_wal(state: &ClusterObject) -> bool {
     let mut plugins = items(value_at(&state.0, "/spec/plugins")).iter();
     !value_at(&state.0, "/spec/backup/barmanObjectStore").is_null()
         || plugins.any(|plugin| plugin["isWALArchiver"] == true)
@@ -128,7 +132,7 @@ fn archives_wal(state: &State) -> bool {
 pub(super) async fn check(
     handle: &Handle,
     context: &ActionContext,
-    state: &State,
+    state: &ClusterObject,
     params: &CloudnativepgRejoin,
 ) -> Result<(), Failure> {
     if archives_wal(state) && !params.reuse_archive {
@@ -150,7 +154,7 @@ pub(super) async fn check(
 }
 
 /// Returns the manifest of a Cluster that is like `state`, but is bootstrapped from `primary` and follows it.
-fn clone_manifest(state: &State, primary: &str) -> DynamicObject {
+fn clone_manifest(state: &ClusterObject, primary: &str) -> DynamicObject {
     let mut spec = value_at(&state.0, "/spec").clone();
     let mut bootstrap = json!({ "source": primary });
     // The operator maintains the application's database and password by these keys, after a later promotion.
@@ -182,7 +186,7 @@ fn clone_manifest(state: &State, primary: &str) -> DynamicObject {
 async fn owned_services(
     handle: &Handle,
     context: &ActionContext,
-    state: &State,
+    state: &ClusterObject,
 ) -> Result<Vec<DynamicObject>, Failure> {
     let (mut owned, uid) = (list(handle, context, &services()).await?, state.0.uid().unwrap_or_default());
     owned.retain(|service| service.owner_references().iter().any(|owner| owner.uid == uid));
@@ -193,7 +197,7 @@ async fn owned_services(
 pub(super) async fn rehearse(
     handle: &Handle,
     context: &ActionContext,
-    state: &State,
+    state: &ClusterObject,
     primary: &str,
 ) -> Result<(), Failure> {
     let deadline = call_deadline(context, READ_TIMEOUT);
@@ -210,7 +214,7 @@ pub(super) async fn rehearse(
 struct Volumes<'a> {
     handle: &'a Handle,
     context: &'a ActionContext,
-    state: &'a State,
+    state: &'a ClusterObject,
     primary: &'a str,
     claims: Vec<DynamicObject>,
     /// The volumes as the API server has returned them from the patch.
@@ -313,7 +317,7 @@ pub(super) fn describe_volumes(names: &str) -> String {
 pub(super) async fn run(
     handle: &Handle,
     context: &ActionContext,
-    state: &State,
+    state: &ClusterObject,
     primary: &str,
     discard: bool,
 ) -> ActionResult<()> {
@@ -416,7 +420,7 @@ mod tests {
         object
             .annotations_mut()
             .extend([FENCED_INSTANCES, "failoverd/fenced", "team"].map(|key| (key.to_owned(), String::new())));
-        let manifest = clone_manifest(&State(object), "west");
+        let manifest = clone_manifest(&ClusterObject(object), "west");
         let expected = json!({ "spec": {
             "instances": 3,
             "bootstrap": { "pg_basebackup": { "source": "west", "database": "shop" } },

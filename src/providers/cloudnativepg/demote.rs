@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use super::resource::{Handle, RETAINED_VOLUMES, STALE_TOKEN, State};
+use super::resource::{ClusterObject, Handle, RETAINED_VOLUMES, STALE_TOKEN};
 use super::settings::{CloudnativepgCatchUp, CloudnativepgDemote};
 use super::token::Checkpoint;
 use crate::kubernetes::api::cluster::Cluster;
@@ -36,7 +36,7 @@ impl Demote {
     }
 
     /// Reads the cluster and the name of its successor. Fails if the switchover would stop half way.
-    async fn fetch(&self, context: &ActionContext) -> ActionResult<(State, String)> {
+    async fn fetch(&self, context: &ActionContext) -> ActionResult<(ClusterObject, String)> {
         let (state, successor) = (self.handle.fetch_own(context).await?, self.successor.fetch(context).await?);
         state.check_can_follow(&successor)?;
         if state.is_replica() && state.primary() != successor.name() {

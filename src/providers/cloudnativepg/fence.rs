@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::clone;
 use super::readiness::Check;
-use super::resource::{ALL_INSTANCES, FENCED_INSTANCES, Handle, OWN_FENCE, State, clusters};
+use super::resource::{ALL_INSTANCES, ClusterObject, FENCED_INSTANCES, Handle, OWN_FENCE, clusters};
 use super::settings::CloudnativepgFence;
 use crate::kubernetes::api::cluster::Cluster;
 use crate::kubernetes::api::conflict_retry::Versioned;
@@ -41,7 +41,7 @@ impl Fence {
         session.is_in_recovery(deadline).await == Ok(false)
     }
 
-    async fn evaluate(&self, context: &ActionContext, state: &State) -> Observed {
+    async fn evaluate(&self, context: &ActionContext, state: &ClusterObject) -> Observed {
         if !state.is_fenced() && !state.is_replica() {
             let before = json!({ "instances": state.annotation(FENCED_INSTANCES) });
             return Observed::NotDone { evidence: "it is a primary cluster".into(), before };
@@ -90,7 +90,7 @@ impl TryAction for Fence {
             return Err(Failure::refused(format!("there is no Cluster {}", self.handle.object_ref)).into());
         };
         check_epoch(context, &object)?;
-        Ok(self.evaluate(context, &State(object)).await)
+        Ok(self.evaluate(context, &ClusterObject(object)).await)
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {

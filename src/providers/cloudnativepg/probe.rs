@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use super::phase::Phase;
-use super::resource::State;
+use super::resource::ClusterObject;
 use super::settings::CloudnativepgProbe;
 use crate::kubernetes::api::markers;
 use crate::kubernetes::probe_session::{Session, path_segment};
@@ -40,7 +40,7 @@ struct Cloudnativepg {
 }
 
 /// Returns the observation of a cluster whose PostgreSQL was stopped on purpose.
-fn observe_stopped(state: &State, latency: Duration) -> Option<ProbeObservation> {
+fn observe_stopped(state: &ClusterObject, latency: Duration) -> Option<ProbeObservation> {
     if state.is_replica() {
         let demoting = || ProbeError::local(CauseKind::MaintenancePending, "the cluster is being demoted").into();
         return state.is_demoting().then(demoting);
@@ -54,13 +54,13 @@ fn observe_stopped(state: &State, latency: Duration) -> Option<ProbeObservation>
 
 impl Cloudnativepg {
     /// Reads the Cluster within a part of the probe's timeout. A failure of the API server proves nothing.
-    async fn fetch_state(&self) -> Option<State> {
+    async fn fetch_state(&self) -> Option<ClusterObject> {
         let deadline = Instant::now() + self.timeout.mul_f32(0.4);
         // With a tracker of its own, the wait does not change the cause of a timeout of the SQL check.
         let stage = StageTracker::default();
         let read = stage.scope(self.api.get_json(&self.path, "`get` on clusters.postgresql.cnpg.io", deadline));
         let object = tokio::time::timeout_at(deadline.into(), read).await.ok()?.ok()?;
-        serde_json::from_value(object).ok().map(State)
+        serde_json::from_value(object).ok().map(ClusterObject)
     }
 
     async fn fetch_epoch(&self) -> Option<u64> {
@@ -68,7 +68,7 @@ impl Cloudnativepg {
     }
 
     /// Returns the observation of a primary that does not answer because the operator restarts it.
-    fn observe_restart(&self, state: &State, started: Instant) -> Option<ProbeObservation> {
+    fn observe_restart(&self, state: &ClusterObject, started: Instant) -> Option<ProbeObservation> {
         if state.is_replica() || state.phase() != Phase::Restarting {
             return None;
         }
@@ -105,8 +105,9 @@ impl Cloudnativepg {
                 state = state.as_mut() => break state,
             }
         };
-        let explain =
-            |state: State| observe_stopped(&state, started.elapsed()).or_else(|| self.observe_restart(&state, started));
+        let explain = |state: ClusterObject| {
+            observe_stopped(&state, started.elapsed()).or_else(|| self.observe_restart(&state, started))
+        };
         match state.and_then(explain).or(result) {
             Some(observation) => observation,
             None => sql.await,

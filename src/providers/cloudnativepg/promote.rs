@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::demote::fetch_token;
 use super::phase::Phase;
 use super::readiness::Check;
-use super::resource::{Handle, RETAINED_VOLUMES, STALE_TOKEN, State, without_own_fence};
+use super::resource::{ClusterObject, Handle, RETAINED_VOLUMES, STALE_TOKEN, without_own_fence};
 use super::settings::{CloudnativepgCluster, CloudnativepgPromote};
 use crate::kubernetes::api::cluster::Cluster;
 use crate::kubernetes::api::conflict_retry::Versioned;
@@ -36,7 +36,7 @@ const NEEDS_RESTART: &str = "SELECT pending_restart OR setting = 'always' FROM p
 struct ServingSince(Instant);
 
 /// Says how long the restart after the promotion may take.
-fn describe_restart(subject: &str, state: &State) -> Option<Finding> {
+fn describe_restart(subject: &str, state: &ClusterObject) -> Option<Finding> {
     let timeout = state.smart_shutdown_timeout();
     let remark = format!(
         "the operator restarts it after a promotion, and open sessions can then keep clients out for {}: lower \

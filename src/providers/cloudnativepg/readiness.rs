@@ -6,7 +6,7 @@ use std::time::Instant;
 use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 
-use super::resource::{ALL_INSTANCES, FENCED_INSTANCES, Handle, State, clusters};
+use super::resource::{ALL_INSTANCES, ClusterObject, FENCED_INSTANCES, Handle, clusters};
 use crate::kubernetes::api::object::{integer_at, value_at};
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::readiness::database::{Answer, DatabaseCheck, Question};
@@ -14,9 +14,9 @@ use crate::sdk::readiness::database::{Answer, DatabaseCheck, Question};
 /// The Cluster that a step changes.
 pub(super) struct Check<'a> {
     pub(super) handle: &'a Handle,
-    pub(super) state: &'a State,
+    pub(super) state: &'a ClusterObject,
     /// The Cluster that it would follow after a failover.
-    pub(super) successor: Option<&'a State>,
+    pub(super) successor: Option<&'a ClusterObject>,
     pub(super) deadline: Instant,
 }
 
@@ -62,7 +62,7 @@ impl Check<'_> {
         })
     }
 
-    async fn follow_problem(&self, successor: &State) -> Result<Option<String>, Failure> {
+    async fn follow_problem(&self, successor: &ClusterObject) -> Result<Option<String>, Failure> {
         if let Err(failure) = self.state.check_can_follow(successor) {
             return Ok(Some(failure.reason));
         }

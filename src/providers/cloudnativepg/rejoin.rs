@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::clone;
 use super::readiness::Check;
-use super::resource::{Handle, RETAINED_BYTES, RETAINED_VOLUMES, State, clusters, without_own_fence};
+use super::resource::{ClusterObject, Handle, RETAINED_BYTES, RETAINED_VOLUMES, clusters, without_own_fence};
 use super::settings::CloudnativepgRejoin;
 use crate::kubernetes::api::cluster::Cluster;
 use crate::kubernetes::api::conflict_retry::Versioned;
@@ -40,9 +40,9 @@ enum Work {
     /// It is set to follow the primary cluster.
     Nothing,
     /// It is a replica cluster, but follows another one or is fenced.
-    Repoint(State),
+    Repoint(ClusterObject),
     /// It cannot follow, and is cloned anew.
-    Clone(State),
+    Clone(ClusterObject),
     /// An earlier attempt has deleted it.
     FinishClone,
 }
@@ -54,7 +54,7 @@ impl Rejoin {
     }
 
     /// True for a replica on the primary's timeline whose next WAL the primary has removed, and no archive has.
-    async fn has_lost_wal(&self, state: &State, source: &Session, deadline: Instant) -> Result<bool, Failure> {
+    async fn has_lost_wal(&self, state: &ClusterObject, source: &Session, deadline: Instant) -> Result<bool, Failure> {
         let has_archive = |entry: &Value| !entry["barmanObjectStore"].is_null() || !entry["plugin"].is_null();
         if state.external_cluster(state.primary()).is_some_and(has_archive) {
             return Ok(false);
@@ -81,7 +81,8 @@ impl Rejoin {
         }
         let name = primary.name().to_owned();
         let object = self.handle.api.find(&clusters(), &self.handle.object_ref, deadline).await?;
-        let Some(state) = object.filter(|object| object.metadata.deletion_timestamp.is_none()).map(State) else {
+        let Some(state) = object.filter(|object| object.metadata.deletion_timestamp.is_none()).map(ClusterObject)
+        else {
             if clone::is_interrupted(&self.handle, context).await? {
                 return Ok((name, Work::FinishClone));
             }

@@ -39,9 +39,9 @@ pub(super) fn clusters() -> ApiResource {
 }
 
 /// A Cluster as it was read.
-pub(super) struct State(pub(super) DynamicObject);
+pub(super) struct ClusterObject(pub(super) DynamicObject);
 
-impl State {
+impl ClusterObject {
     /// Returns the string at a JSON pointer, or an empty one.
     pub(super) fn text(&self, pointer: &str) -> &str {
         value_at(&self.0, pointer).as_str().unwrap_or_default()
@@ -194,12 +194,12 @@ impl Handle {
         Ok(Self { api: Cluster::new(params.cluster(), Arc::clone(clients)), object_ref: params.cluster.parse()? })
     }
 
-    pub(super) async fn fetch(&self, context: &ActionContext) -> Result<State, Failure> {
-        self.api.get(&clusters(), &self.object_ref, call_deadline(context, READ_TIMEOUT)).await.map(State)
+    pub(super) async fn fetch(&self, context: &ActionContext) -> Result<ClusterObject, Failure> {
+        self.api.get(&clusters(), &self.object_ref, call_deadline(context, READ_TIMEOUT)).await.map(ClusterObject)
     }
 
     /// Reads a Cluster that is about to be changed. Fails if a newer run has changed it.
-    pub(super) async fn fetch_own(&self, context: &ActionContext) -> ActionResult<State> {
+    pub(super) async fn fetch_own(&self, context: &ActionContext) -> ActionResult<ClusterObject> {
         let state = self.fetch(context).await?;
         markers::check_epoch(context, &state.0)?;
         Ok(state)
@@ -210,7 +210,7 @@ impl Handle {
     pub(super) async fn patch(
         &self,
         context: &ActionContext,
-        state: &State,
+        state: &ClusterObject,
         annotations: &[(&str, Value)],
         replica: Option<Value>,
     ) -> ActionResult<()> {
@@ -226,13 +226,18 @@ impl Handle {
     }
 
     /// Checks whether Argo CD, Flux or an owner would set a field of `spec` back.
-    pub(super) async fn check_revert(&self, context: &ActionContext, state: &State, field: &str) -> Option<Finding> {
+    pub(super) async fn check_revert(
+        &self,
+        context: &ActionContext,
+        state: &ClusterObject,
+        field: &str,
+    ) -> Option<Finding> {
         check_revert(&self.api, &state.0, &[field], call_deadline(context, READ_TIMEOUT)).await
     }
 }
 
 /// Returns the annotations of a patch that lifts failoverd's fence, if the Cluster has it.
-pub(super) fn without_own_fence(state: &State) -> Vec<(&'static str, Value)> {
+pub(super) fn without_own_fence(state: &ClusterObject) -> Vec<(&'static str, Value)> {
     let fence = state.has_own_fence().then_some(FENCED_INSTANCES);
     fence.into_iter().chain([OWN_FENCE]).map(|key| (key, Value::Null)).collect()
 }
@@ -241,9 +246,9 @@ pub(super) fn without_own_fence(state: &State) -> Vec<(&'static str, Value)> {
 mod tests {
     use super::*;
 
-    fn cluster(replica: &Value, status: &Value) -> State {
+    fn cluster(replica: &Value, status: &Value) -> ClusterObject {
         let data = json!({ "spec": { "replica": replica }, "status": status });
-        State(DynamicObject::new("east", &clusters()).within("db").data(data))
+        ClusterObject(DynamicObject::new("east", &clusters()).within("db").data(data))
     }
 
     #[test]

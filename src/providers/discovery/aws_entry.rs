@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use super::aws_topology::{Balancer, Identity, Topology, Workload};
 use super::draft::{by_region, quoted};
-use super::services::{DiscoveredPart, Entry};
+use super::services::{DiscoveredPart, EntryPoint};
 use crate::sdk::clients::Clients;
 
 /// What stands in for a value that could not be found.
@@ -40,7 +40,7 @@ impl Regions<'_> {
         record: &str,
         (active, standby): (&Balancer, Option<&Balancer>),
         deadline: Instant,
-    ) -> Entry {
+    ) -> EntryPoint {
         let own = self.active.workloads_behind(active);
         let others = standby.map(|balancer| self.standby.workloads_behind(balancer)).unwrap_or_default();
         let listener = active.fetch_listener(clients, self.names.0, deadline).await;
@@ -49,7 +49,7 @@ impl Regions<'_> {
             let url = quoted(&format!("{scheme}://{record}{port}{path}"));
             format!("{{ url = {url}, connect_to = {} }}", by_region(self.names, (&active.dns_name, &standby.dns_name)))
         });
-        Entry {
+        EntryPoint {
             balancer: active.dns_name.clone(),
             names: vec![record.to_owned()],
             standby_stack: standby.and_then(|balancer| balancer.identity.stack.clone()),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-use super::services::{self, DiscoveredPart, DraftHealth, Entry};
+use super::services::{self, DiscoveredPart, DraftHealth, EntryPoint};
 use model::{HumanDuration, text};
 
 /// Quotes `value` as a TOML string.
@@ -59,7 +59,7 @@ pub struct Draft {
     owners: BTreeMap<String, String>,
     suggestions: String,
     pub(super) parts: Vec<DiscoveredPart>,
-    entries: Vec<Entry>,
+    entries: Vec<EntryPoint>,
     /// The names that lead to a CDN, and so must stay as they are.
     pub(super) names_behind_cdn: Vec<String>,
     pub(super) patroni_clusters: Vec<DiscoveredCluster>,
@@ -124,7 +124,7 @@ impl Draft {
     }
 
     /// Adds a name that leads to a load balancer. Further names of the same one only add their traffic parts.
-    pub(super) fn add_entry(&mut self, mut entry: Entry, traffic: DiscoveredPart) {
+    pub(super) fn add_entry(&mut self, mut entry: EntryPoint, traffic: DiscoveredPart) {
         if let Some(known) = self.entries.iter_mut().find(|known| known.balancer == entry.balancer) {
             known.names.append(&mut entry.names);
             known.parts.push(traffic);

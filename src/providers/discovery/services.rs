@@ -46,7 +46,7 @@ impl DiscoveredPart {
 }
 
 /// A load balancer, with the names that lead to it and the compute behind it.
-pub(super) struct Entry {
+pub(super) struct EntryPoint {
     /// The DNS name of the load balancer in the primary region.
     pub balancer: String,
     pub names: Vec<String>,
@@ -107,7 +107,7 @@ fn only(services: &[DraftService<'_>], test: impl Fn(&DraftService<'_>) -> bool)
 
 /// Returns the service whose database stands behind an entry: the one in its stack, the one with its name, or the only
 /// one of an account that has no other entry.
-fn owner_of(services: &[DraftService<'_>], entry: &Entry, is_only_entry: bool) -> Option<usize> {
+fn owner_of(services: &[DraftService<'_>], entry: &EntryPoint, is_only_entry: bool) -> Option<usize> {
     let is_in_stack =
         |part: &&DiscoveredPart| part.standby_stack.is_some() && part.standby_stack == entry.standby_stack;
     let by_name = entry.names.iter().chain(&entry.standby_stack).find_map(|name| best_match(services, name));
@@ -118,7 +118,7 @@ fn owner_of(services: &[DraftService<'_>], entry: &Entry, is_only_entry: bool) -
 /// Returns the services, and the parts that belong to none. Databases whose names have the same words are one service.
 pub(super) fn group<'a>(
     parts: &'a [DiscoveredPart],
-    entries: &'a [Entry],
+    entries: &'a [EntryPoint],
     health: Option<&'a DraftHealth>,
 ) -> (Vec<DraftService<'a>>, Vec<&'a DiscoveredPart>) {
     let (databases, others): (Vec<_>, Vec<_>) = parts.iter().partition(|part| part.key.starts_with("database."));

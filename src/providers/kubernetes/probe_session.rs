@@ -47,11 +47,11 @@ pub(crate) struct Session {
     clients: Arc<Clients>,
     names: Arc<NameResolver>,
     timeout: Duration,
-    state: tokio::sync::Mutex<State>,
+    state: tokio::sync::Mutex<SessionState>,
 }
 
 #[derive(Default)]
-struct State {
+struct SessionState {
     current: Option<Connection>,
     /// The client being built. At most one is built at a time, so that a hung plugin does not consume a thread per
     /// waiting attempt.

@@ -20,7 +20,7 @@ use super::client::error::ClientError;
 use super::client::{Flavor, Session, setup};
 use super::probe_settings::MysqlProbe;
 use super::rebuild;
-use super::server::state::{Channel, State};
+use super::server::state::{Channel, MysqlState};
 use super::server::{epoch, read_only};
 use super::settings::URL_SCHEMES;
 use crate::sdk::config::SecretText;
@@ -144,10 +144,10 @@ impl Mysql {
         session.deadline = self.deadline();
         if self.params.query.is_some() {
             // The last attempt has left the session with the settings for the user's query.
-            session.prefetch(&[&setup::session(), &State::query(session.flavor)]).await?;
+            session.prefetch(&[&setup::session(), &MysqlState::query(session.flavor)]).await?;
             session.query(&setup::session()).await?;
         }
-        let state = State::fetch(session).await?;
+        let state = MysqlState::fetch(session).await?;
         if state.manager().is_some() && state.status.text("wsrep_ready") == "OFF" {
             return Err(ProbeError::target(CauseKind::QueryFailed, "its Galera node has no quorum, or is not in sync"));
         }
@@ -248,7 +248,7 @@ fn follower(server_id: &str, acknowledges: bool) -> Follower {
 #[derive(Default)]
 struct Tracker {
     /// The previous state, and the start of the attempt that read it.
-    previous: Option<(Instant, State)>,
+    previous: Option<(Instant, MysqlState)>,
     /// The identity of the server's last source.
     last_source: Option<String>,
     /// The last time at which no commit waited, or a replica had just acknowledged one.
@@ -257,7 +257,7 @@ struct Tracker {
 }
 
 impl Tracker {
-    fn record(&mut self, state: &State, now: Instant, timeout: Duration) -> ProbeFacts {
+    fn record(&mut self, state: &MysqlState, now: Instant, timeout: Duration) -> ProbeFacts {
         let mut facts =
             ProbeFacts { role: Some(state.role()), offset_unit: OffsetUnit::Transactions, ..ProbeFacts::default() };
         match (state.role(), state.channel()) {
@@ -282,14 +282,14 @@ impl Tracker {
         facts
     }
 
-    fn describe_primary(&self, state: &State, facts: &mut ProbeFacts) {
+    fn describe_primary(&self, state: &MysqlState, facts: &mut ProbeFacts) {
         facts.read_only = Some(!state.is_writable());
         facts.history = Some(state.id().to_owned());
         facts.offset = Some(state.executed.position(state.id()));
         facts.promoted_at = self.last_source.as_deref().map(|source| state.replicated.position(source));
     }
 
-    fn describe_replica(&mut self, state: &State, channel: &Channel, facts: &mut ProbeFacts) {
+    fn describe_replica(&mut self, state: &MysqlState, channel: &Channel, facts: &mut ProbeFacts) {
         self.last_source = channel.source_id.clone().or(self.last_source.take());
         facts.history.clone_from(&channel.source_id);
         if state.is_writable() {
@@ -326,7 +326,7 @@ impl Tracker {
 
     /// Semi-synchronous replication turns asynchronous when a commit has waited for its timeout. It counts only if that
     /// has not happened since the previous attempt, and cannot happen before a later one would notice.
-    fn describe_semi_sync(&mut self, state: &State, now: Instant, timeout: Duration, facts: &mut ProbeFacts) {
+    fn describe_semi_sync(&mut self, state: &MysqlState, now: Instant, timeout: Duration, facts: &mut ProbeFacts) {
         let has_changed = |counter: &str| {
             self.previous
                 .as_ref()
@@ -371,10 +371,10 @@ mod tests {
         Row::new(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())))
     }
 
-    fn mysql(channel: Option<&str>, gtids: &str, variables: &str, status: &str) -> State {
+    fn mysql(channel: Option<&str>, gtids: &str, variables: &str, status: &str) -> MysqlState {
         let channels: Vec<Row> = channel.into_iter().map(row).collect();
         let variables = row(&format!("{variables} gtid_mode=ON server_uuid=b server_id=2"));
-        State::parse(Flavor::Mysql, &channels, &row(gtids), variables, row(status)).unwrap()
+        MysqlState::parse(Flavor::Mysql, &channels, &row(gtids), variables, row(status)).unwrap()
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::time::Instant;
 use super::client::{Flavor, connect_by};
 use super::server::contents;
 use super::server::description::{describe, impact_of};
-use super::server::state::State;
+use super::server::state::MysqlState;
 use crate::sdk::config::SecretText;
 use crate::sdk::failure::Failure;
 use crate::sdk::readiness::description::harms;
@@ -14,7 +14,7 @@ use crate::sdk::survey::{Survey, password_from, with_login};
 pub(crate) async fn survey(url: &str, deadline: Instant) -> Result<Survey, Failure> {
     let login = password_from(&["MYSQL_PWD"]).and_then(|password| with_login(url, "", &password));
     let mut session = connect_by(deadline, &SecretText::Plain(login.unwrap_or_else(|| url.to_owned())), None).await?;
-    let state = State::fetch(&mut session).await?;
+    let state = MysqlState::fetch(&mut session).await?;
     let (variables, is_mariadb) = (&state.variables, state.flavor == Flavor::Mariadb);
     let mut missing = Vec::new();
     if !variables.is_on("log_bin") {

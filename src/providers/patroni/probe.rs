@@ -64,14 +64,14 @@ impl ProbeParameters for PatroniProbe {
 }
 
 /// The server of a member.
-struct Server {
+struct MemberEndpoint {
     api: String,
     url: SecretText,
     probe: Postgres,
 }
 
 /// A server and its state.
-type Checked = (Arc<Server>, ProbeObservation);
+type Checked = (Arc<MemberEndpoint>, ProbeObservation);
 
 struct ClusterProbe {
     client: Client,
@@ -79,9 +79,9 @@ struct ClusterProbe {
     manager_only: bool,
     context: ProbeContext,
     /// The members that Patroni last reported.
-    servers: Mutex<Vec<Arc<Server>>>,
+    servers: Mutex<Vec<Arc<MemberEndpoint>>>,
     /// The member that last led.
-    leader: Mutex<Option<Arc<Server>>>,
+    leader: Mutex<Option<Arc<MemberEndpoint>>>,
     epoch: ManagerEpoch,
     /// The configuration as it was last read, with the epoch.
     config: Mutex<DynamicConfig>,
@@ -91,7 +91,7 @@ fn role(observation: &ProbeObservation) -> Option<Role> {
     observation.facts()?.role
 }
 
-fn state_of(server: &Arc<Server>, checked: Vec<Checked>) -> Option<ProbeObservation> {
+fn state_of(server: &Arc<MemberEndpoint>, checked: Vec<Checked>) -> Option<ProbeObservation> {
     checked.into_iter().find(|(other, _)| Arc::ptr_eq(server, other)).map(|(_, observation)| observation)
 }
 
@@ -151,7 +151,7 @@ impl ClusterProbe {
         result.map_err(|_| tracker.timed_out(self.context.timeout))
     }
 
-    async fn check_server(&self, server: &Server, deadline: Instant) -> ProbeObservation {
+    async fn check_server(&self, server: &MemberEndpoint, deadline: Instant) -> ProbeObservation {
         self.bounded(deadline, Box::pin(Prober::attempt(&server.probe))).await.unwrap_or_else(ProbeObservation::from)
     }
 
@@ -174,7 +174,7 @@ impl ClusterProbe {
         (Instant::now() >= distance::extended(deadline)).then_some(observation)
     }
 
-    async fn check_primary(&self, server: Arc<Server>, deadline: Instant) -> Result<Checked, Checked> {
+    async fn check_primary(&self, server: Arc<MemberEndpoint>, deadline: Instant) -> Result<Checked, Checked> {
         let observation = self.check_server(&server, deadline).await;
         if role(&observation) == Some(Role::Primary) { Ok((server, observation)) } else { Err((server, observation)) }
     }
@@ -214,7 +214,7 @@ impl ClusterProbe {
     }
 
     /// Replaces the known members, keeping their connections, and returns the leader.
-    fn update_members(&self, snapshot: &Snapshot) -> Result<Option<Arc<Server>>, ProbeError> {
+    fn update_members(&self, snapshot: &Snapshot) -> Result<Option<Arc<MemberEndpoint>>, ProbeError> {
         let known = lock(&self.servers).clone();
         let (mut servers, mut leader) = (Vec::new(), None);
         for member in snapshot.members.iter().filter(|member| !member.host.is_empty()) {
@@ -234,7 +234,7 @@ impl ClusterProbe {
                     let probe = Postgres::new(&settings, &self.context);
                     let probe =
                         probe.map_err(|error| ProbeError::local(CauseKind::LocalSettings, error.to_string()))?;
-                    Arc::new(Server { api: member.api.clone(), url, probe })
+                    Arc::new(MemberEndpoint { api: member.api.clone(), url, probe })
                 }
             };
             if member.is_leader {
@@ -247,7 +247,7 @@ impl ClusterProbe {
     }
 
     /// Returns the member that Patroni names as the leader, and the cluster's configuration.
-    async fn ask_patroni(&self, deadline: Instant) -> Result<(Option<Arc<Server>>, DynamicConfig), ProbeError> {
+    async fn ask_patroni(&self, deadline: Instant) -> Result<(Option<Arc<MemberEndpoint>>, DynamicConfig), ProbeError> {
         let api = self.find_api(deadline).await?;
         let snapshot = self.client.read_from(api, distance::extended(deadline)).await.map_err(|failure| {
             // Without its DCS, Patroni demotes the primary and promotes no other.

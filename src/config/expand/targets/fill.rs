@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value, json};
 
 use super::lookup::{Lookup, Named};
-use super::target::{NETWORK_KEYS, Role, Server};
+use super::target::{NETWORK_KEYS, Role, TargetServer};
 use crate::config::expand::aws_role;
 use crate::config::lists::table_keys;
 use kernel::model::execution::reference::is_target_field;
@@ -221,7 +221,7 @@ fn add_server_values(
     let Some((key, name)) = source else { return };
     if named.role != PRIMARY && !written.contains_key(key) {
         let server = lookup.server(named.target, PRIMARY, &site.at.key("target"), report);
-        let region = |server: &Option<Server>| server.as_ref().and_then(|server| server.region.clone());
+        let region = |server: &Option<TargetServer>| server.as_ref().and_then(|server| server.region.clone());
         // A source in another region is named by its ARN.
         let is_known = server.is_some()
             && (!uses.contains(&ServerUse::NeedsLocalSource) || region(&server) == region(&named.server));
@@ -295,7 +295,7 @@ fn required_field(named: &Named<'_>, name: &str, at: &Path, report: &mut Report<
 /// Returns a role of the target whose server lacks the field.
 fn role_without<'a>(named: &Named<'a>, name: &str) -> Option<&'a str> {
     let lacks_field = |role: &Role| {
-        let server = Server::at(&role.current.address.as_str().into(), role.current.region.clone());
+        let server = TargetServer::at(&role.current.address.as_str().into(), role.current.region.clone());
         field(&Named { server: Some(server), ..named.clone() }, name).is_none()
     };
     named.target.roles.iter().find(|(_, role)| lacks_field(role)).map(|(role, _)| role.as_str())

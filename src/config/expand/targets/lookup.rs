@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value};
 
 use super::follow::Direction;
-use super::target::{Following, Server, Target};
+use super::target::{Following, Target, TargetServer};
 use kernel::model::RoleServer;
 use kernel::model::execution::target::{PRIMARY, region_role};
 use providers::sdk::config::diagnostics::report::Report;
@@ -27,7 +27,7 @@ pub(super) fn in_all_regions<'a>(targets: &'a Targets, name: &str) -> impl Itera
 pub(super) struct Change {
     pub(super) step: String,
     pub(super) target: String,
-    pub(super) servers: Vec<(String, Server)>,
+    pub(super) servers: Vec<(String, TargetServer)>,
 }
 
 /// A target, or one of its servers.
@@ -36,7 +36,7 @@ pub(super) struct Named<'a> {
     pub(super) target: &'a Target,
     pub(super) role: String,
     /// `None` if the target has no servers.
-    pub(super) server: Option<Server>,
+    pub(super) server: Option<TargetServer>,
 }
 
 /// The targets as one probe, receiver or step sees them.
@@ -153,14 +153,20 @@ impl<'a> Lookup<'a> {
     }
 
     /// Returns the server that has a role here.
-    pub(super) fn server(&mut self, target: &Target, role: &str, at: &Path, report: &mut Report<'_>) -> Option<Server> {
+    pub(super) fn server(
+        &mut self,
+        target: &Target,
+        role: &str,
+        at: &Path,
+        report: &mut Report<'_>,
+    ) -> Option<TargetServer> {
         let Some(current) = target.roles.get(role).map(|role| &role.current) else {
             let fix = format!("add `servers.{role} = \"HOST\"` to [targets.{}]", target.written_name());
             report.error("unknown_name", at, format!("the target `{}` has no role `{role}`", target.name), fix);
             return None;
         };
         self.used.insert((target.name.clone(), role.to_owned()));
-        let mut server = Server::at(&current.address.as_str().into(), current.region.clone());
+        let mut server = TargetServer::at(&current.address.as_str().into(), current.region.clone());
         let (mut depends_on, mut is_alternative) = (None, false);
         for (change, is_certain) in self.changes.iter().filter(|(change, _)| change.target == target.name) {
             let Some((_, new)) = change.servers.iter().find(|(changed, _)| changed == role) else { continue };
@@ -172,7 +178,7 @@ impl<'a> Lookup<'a> {
             if !is_certain && is_alternative && is_created && new.region == server.region {
                 let steps = [new.created_by.clone(), server.created_by].concat();
                 let has_instance = new.instance.is_some() && server.instance.is_some();
-                (server, depends_on) = (Server::created(steps, has_instance, new.region.clone()), None);
+                (server, depends_on) = (TargetServer::created(steps, has_instance, new.region.clone()), None);
             } else {
                 (server, depends_on) = (new.clone(), (!is_certain).then_some(&change.step));
                 is_alternative = !is_certain && is_created;

@@ -9,7 +9,7 @@ use super::follow::Direction;
 use super::lookup::{Change, Lookup, Named, Targets};
 use super::order::{ancestors, is_conditional, is_done_before, is_listed};
 use super::restore::Restore;
-use super::target::{Server, Target};
+use super::target::{Target, TargetServer};
 use kernel::model::execution::target::{PRIMARY, split_address};
 use kernel::model::{RoleServer, StepRoles};
 use providers::registry::actions::{action_families, find_kind};
@@ -22,7 +22,7 @@ const SWITCH_KEYS: [&str; 4] = ["target", "to", "host", "region"];
 const RESTORE_KEYS: [&str; 3] = ["check", "confirm", "fence"];
 
 /// A target, and the new server of each role that changes.
-type NewServers<'a> = (&'a Target, Vec<(String, Server)>);
+type NewServers<'a> = (&'a Target, Vec<(String, TargetServer)>);
 
 /// Expands the steps of one plan.
 pub(super) struct PlanExpander<'a> {
@@ -226,11 +226,11 @@ fn fill_action<'a>(
 }
 
 /// Returns the server that an action creates, if it has an endpoint.
-fn endpoint_of(step: &str, action: &Action<'_>) -> Option<Server> {
+fn endpoint_of(step: &str, action: &Action<'_>) -> Option<TargetServer> {
     let outputs = find_kind(&action.kind)?.outputs;
     let has = |name: &str| outputs.iter().any(|output| output.name == name);
     (has("endpoint") && has("port"))
-        .then(|| Server::created(vec![step.to_owned()], has("instance"), action.region.clone()))
+        .then(|| TargetServer::created(vec![step.to_owned()], has("instance"), action.region.clone()))
 }
 
 /// Handles `becomes`.
@@ -306,7 +306,7 @@ fn switched_servers<'a>(
     }
     let former = lookup.server(target, &role, &at.key("target"), report)?;
     let region = switch["region"].as_str().map(str::to_owned).or(former.region);
-    Some((target, vec![(role, Server::at(host, region))]))
+    Some((target, vec![(role, TargetServer::at(host, region))]))
 }
 
 /// Handles the `switch` of a restore. Also returns the copy and the old primary.

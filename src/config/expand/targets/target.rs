@@ -19,7 +19,7 @@ const IDENTIFIERS: [&str; 2] = ["instance", "cluster"];
 
 /// A server. Its values are texts, or references if a step of the plan chooses it.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Server {
+pub(super) struct TargetServer {
     /// `host` or `host:port`.
     pub(super) address: Value,
     pub(super) host: Value,
@@ -31,7 +31,7 @@ pub(super) struct Server {
     pub(super) created_by: Vec<String>,
 }
 
-impl Server {
+impl TargetServer {
     /// Returns the server at an address, which may be a reference.
     pub(super) fn at(address: &Value, region: Option<String>) -> Self {
         let Some(text) = address.as_str() else {
@@ -167,7 +167,7 @@ impl Target {
     }
 
     /// Returns the RDS identifier in the table of this server.
-    pub(super) fn identifier(&self, server: &Server) -> Option<&Value> {
+    pub(super) fn identifier(&self, server: &TargetServer) -> Option<&Value> {
         let role = self.roles.values().find(|role| server.address.as_str() == Some(role.configured.as_str()))?;
         IDENTIFIERS.iter().find_map(|key| role.keys.get(*key))
     }
@@ -219,7 +219,7 @@ impl Target {
 
     /// Returns the keys that apply to a server, each with its place. A server that is not written gets those of a
     /// written one in its region.
-    pub(super) fn keys_for(&self, server: Option<&Server>) -> BTreeMap<&str, (&Value, Path)> {
+    pub(super) fn keys_for(&self, server: Option<&TargetServer>) -> BTreeMap<&str, (&Value, Path)> {
         let at = Path::from_keys(&["targets", self.written_name()]);
         let mut keys: BTreeMap<&str, (&Value, Path)> =
             self.keys.iter().map(|(key, value)| (key.as_str(), (value, at.key(key)))).collect();

@@ -113,7 +113,7 @@ struct Bar {
 }
 
 /// A run, or a service that waits for one.
-struct Entry<'a> {
+struct ChartEntry<'a> {
     name: &'a str,
     service: Option<&'a Service<'a>>,
     run: Option<&'a RunView>,
@@ -167,7 +167,7 @@ impl Axis {
     }
 }
 
-fn run_entry<'a>(cx: &Inputs<'a>, run: &'a RunView) -> Entry<'a> {
+fn run_entry<'a>(cx: &Inputs<'a>, run: &'a RunView) -> ChartEntry<'a> {
     let service = cx.fleet.of_scenario(&run.scenario);
     let state = match run.result {
         Some(RunResult::Done) => State::Back,
@@ -177,7 +177,7 @@ fn run_entry<'a>(cx: &Inputs<'a>, run: &'a RunView) -> Entry<'a> {
     };
     let own = service.filter(|service| service.run.is_some_and(|own| own.id == run.id));
     let end = || own.and_then(|service| service.expected_back).unwrap_or_else(|| expected_end(run, cx.now));
-    Entry {
+    ChartEntry {
         name: service.map_or(run.scenario.as_str(), |service| service.name),
         service,
         run: Some(run),
@@ -189,16 +189,16 @@ fn run_entry<'a>(cx: &Inputs<'a>, run: &'a RunView) -> Entry<'a> {
     }
 }
 
-fn entries<'a>(cx: &Inputs<'a>) -> Vec<Entry<'a>> {
+fn entries<'a>(cx: &Inputs<'a>) -> Vec<ChartEntry<'a>> {
     let records = &cx.snapshot.records;
     let finished: HashSet<&RunId> = records.runs.iter().filter(|run| run.ended.is_some()).map(|run| &run.id).collect();
     let active = cx.status.active_runs().iter().filter(|run| !finished.contains(&run.id) && cx.shows_run(run));
     let active = active.filter(|run| !is_clean_up(run));
     let episode = Episode::of(cx);
-    let mut entries: Vec<Entry<'a>> = active.map(|run| run_entry(cx, run)).collect();
+    let mut entries: Vec<ChartEntry<'a>> = active.map(|run| run_entry(cx, run)).collect();
     if matches!(episode, Episode::Switchover { .. }) {
         // A service that has moved counts as done while its old region becomes a standby.
-        let is_reprotect = |entry: &Entry<'_>| entry.run.and_then(Planned::of) == Some(Planned::Reprotect);
+        let is_reprotect = |entry: &ChartEntry<'_>| entry.run.and_then(Planned::of) == Some(Planned::Reprotect);
         entries.retain(|entry| entry.state == State::Stopped || !is_reprotect(entry));
     }
     let is_outage = matches!(episode, Episode::Outage { .. });
@@ -216,7 +216,7 @@ fn entries<'a>(cx: &Inputs<'a>) -> Vec<Entry<'a>> {
     }
     for service in cx.services.iter().copied().filter(|service| !listed.contains(service.name)) {
         let (name, wave, member) = (service.name, service.wave, service.member);
-        let entry = Entry {
+        let entry = ChartEntry {
             name,
             service: Some(service),
             run: None,
@@ -233,14 +233,14 @@ fn entries<'a>(cx: &Inputs<'a>) -> Vec<Entry<'a>> {
                     .unwrap_or(end.minus(service.scenario.budget.get()))
             };
             let remaining = service.expected_back.map(|end| (start(end).max(cx.now), end));
-            entries.push(Entry { remaining, outage: service.rto_period(), ..entry });
+            entries.push(ChartEntry { remaining, outage: service.rto_period(), ..entry });
         } else if !is_outage && service.switching_to().is_some() {
-            entries.push(Entry { state: State::Queued, ..entry });
+            entries.push(ChartEntry { state: State::Queued, ..entry });
         } else if let Some(member) = member.filter(|member| member.run.is_some() && member.back.is_some_and(is_recent))
         {
             // Its run is not among the newest of a large outage.
             let outage = Some((member.since, member.since + service.scenario.rto.get()));
-            entries.push(Entry { state: State::Back, actual: member.starts.zip(member.back), outage, ..entry });
+            entries.push(ChartEntry { state: State::Back, actual: member.starts.zip(member.back), outage, ..entry });
         }
     }
     entries
@@ -268,26 +268,26 @@ pub(in crate::console::live) fn gantt(cx: &Inputs<'_>, has_stopped_lines: bool) 
         Axis::new(from, deadline.filter(|at| *at < end + length).map_or(end, |at| at.max(end)).max(start + length));
 
     let stopped = entries.iter().filter(|entry| entry.state == State::Stopped).count();
-    let is_open = |entry: &Entry<'_>| {
+    let is_open = |entry: &ChartEntry<'_>| {
         entries.len() <= MAX_OPEN_RUNS
             || (entry.state == State::Stopped && !has_stopped_lines && stopped <= MAX_OPEN_RUNS)
     };
-    let to_row = |entry: &Entry<'_>| row(cx, &axis, entry, is_open(entry));
-    let mut waves: BTreeMap<usize, Vec<&Entry<'_>>> = BTreeMap::new();
+    let to_row = |entry: &ChartEntry<'_>| row(cx, &axis, entry, is_open(entry));
+    let mut waves: BTreeMap<usize, Vec<&ChartEntry<'_>>> = BTreeMap::new();
     for entry in &entries {
         waves.entry(entry.wave).or_default().push(entry);
     }
     let groups = if entries.len() <= MAX_ROWS {
         let title = |wave: usize| if waves.len() > 1 { format!("Wave {wave}") } else { String::new() };
-        let group = |(wave, entries): (&usize, &Vec<&Entry<'_>>)| Group {
+        let group = |(wave, entries): (&usize, &Vec<&ChartEntry<'_>>)| Group {
             title: title(*wave),
             rows: entries.iter().map(|entry| to_row(entry)).collect(),
         };
         waves.iter().map(group).collect()
     } else {
-        let waves: Vec<Vec<&Entry<'_>>> = waves.into_values().collect();
+        let waves: Vec<Vec<&ChartEntry<'_>>> = waves.into_values().collect();
         let merged = waves.chunks(waves.len().div_ceil(MAX_WAVE_ROWS)).map(|chunk| wave_row(&axis, &chunk.concat()));
-        let mut worst: Vec<&Entry<'_>> = entries.iter().filter(|entry| entry.state < State::Back).collect();
+        let mut worst: Vec<&ChartEntry<'_>> = entries.iter().filter(|entry| entry.state < State::Back).collect();
         worst.retain(|entry| entry.run.is_some() || entry.state == State::Blocked);
         worst.sort_by_key(|entry| (entry.state, entry.outage.map(|(_, deadline)| deadline)));
         let rows: Vec<Row> = worst.into_iter().take(WORST_ROWS).map(to_row).collect();
@@ -347,7 +347,7 @@ fn empty_row(name: String, tone: Tone, state: String, track: Track) -> Row {
 }
 
 /// Returns one row for all entries of one or several waves.
-fn wave_row(axis: &Axis, entries: &[&Entry<'_>]) -> Row {
+fn wave_row(axis: &Axis, entries: &[&ChartEntry<'_>]) -> Row {
     let name = match (entries.first().map_or(1, |entry| entry.wave), entries.last().map_or(1, |entry| entry.wave)) {
         (first, last) if first == last => format!("Wave {first}"),
         (first, last) => format!("Waves {first}–{last}"),
@@ -374,7 +374,7 @@ fn wave_row(axis: &Axis, entries: &[&Entry<'_>]) -> Row {
     }
 }
 
-fn row(cx: &Inputs<'_>, axis: &Axis, entry: &Entry<'_>, is_open: bool) -> Row {
+fn row(cx: &Inputs<'_>, axis: &Axis, entry: &ChartEntry<'_>, is_open: bool) -> Row {
     let track = Track {
         actual: entry.actual.map(|period| axis.bar(period)),
         remaining: entry.remaining.map(|period| axis.bar(period)),
@@ -433,7 +433,7 @@ fn run_state(cx: &Inputs<'_>, run: &RunView) -> (Tone, String) {
     }
 }
 
-fn objective(cx: &Inputs<'_>, run: &RunView, entry: &Entry<'_>) -> String {
+fn objective(cx: &Inputs<'_>, run: &RunView, entry: &ChartEntry<'_>) -> String {
     let end = run.ended.unwrap_or(cx.now);
     match run.result {
         _ if entry.outage.is_none() => String::new(),

@@ -206,12 +206,12 @@ pub(crate) struct BodyDecoder {
     /// The end of the decoded body in the buffer. Input that is not decoded yet follows.
     pub(crate) end: usize,
     max_end: usize,
-    state: State,
+    state: BodyState,
     framing_bytes: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum BodyState {
     /// This many bytes of a fixed-length body remain.
     Remaining(u64),
     /// Reading until the connection is closed.
@@ -231,10 +231,10 @@ impl BodyDecoder {
     /// Creates a decoder for the body after `head` that keeps at most `limit` bytes.
     pub(crate) fn new(head: &Head, limit: usize) -> Self {
         let state = match head.framing {
-            Framing::Length(0) => State::Done,
-            Framing::Length(length) => State::Remaining(length),
-            Framing::Chunked => State::ChunkSize,
-            Framing::UntilClose => State::UntilClose,
+            Framing::Length(0) => BodyState::Done,
+            Framing::Length(length) => BodyState::Remaining(length),
+            Framing::Chunked => BodyState::ChunkSize,
+            Framing::UntilClose => BodyState::UntilClose,
         };
         Self { end: head.fields.end, max_end: head.fields.end + limit, state, framing_bytes: 0 }
     }
@@ -245,11 +245,11 @@ impl BodyDecoder {
         let progress = loop {
             let rest = &buffer[position..];
             let remaining = match self.state {
-                State::Done => break Progress::Complete,
+                BodyState::Done => break Progress::Complete,
                 _ if rest.is_empty() => break Progress::NeedMore,
-                State::Remaining(remaining) | State::Chunk(remaining) => remaining,
-                State::UntilClose => u64::MAX,
-                State::ChunkSize | State::ChunkEnd | State::Trailers => {
+                BodyState::Remaining(remaining) | BodyState::Chunk(remaining) => remaining,
+                BodyState::UntilClose => u64::MAX,
+                BodyState::ChunkSize | BodyState::ChunkEnd | BodyState::Trailers => {
                     let line_feed = memchr::memchr(b'\n', rest);
                     if self.framing_bytes + line_feed.unwrap_or(rest.len()) > MAX_FRAMING_BYTES {
                         break Progress::LimitReached;
@@ -270,10 +270,10 @@ impl BodyDecoder {
             }
             (position, self.end) = (position + used, self.end + used);
             self.state = match (self.state, remaining - used as u64) {
-                (State::Chunk(_), 0) => State::ChunkEnd,
-                (State::Chunk(_), remaining) => State::Chunk(remaining),
-                (State::Remaining(_), 0) => State::Done,
-                (State::Remaining(_), remaining) => State::Remaining(remaining),
+                (BodyState::Chunk(_), 0) => BodyState::ChunkEnd,
+                (BodyState::Chunk(_), remaining) => BodyState::Chunk(remaining),
+                (BodyState::Remaining(_), 0) => BodyState::Done,
+                (BodyState::Remaining(_), remaining) => BodyState::Remaining(remaining),
                 (other, _) => other,
             };
         };
@@ -283,18 +283,18 @@ impl BodyDecoder {
 
     /// Returns true if the body is whole when the connection closes now.
     pub(crate) fn allows_eof(&self) -> bool {
-        matches!(self.state, State::UntilClose | State::Trailers | State::Done)
+        matches!(self.state, BodyState::UntilClose | BodyState::Trailers | BodyState::Done)
     }
 
-    fn state_after(&self, line: &[u8]) -> Result<State, ParseError> {
+    fn state_after(&self, line: &[u8]) -> Result<BodyState, ParseError> {
         Ok(match self.state {
-            State::ChunkSize => match leading_number(line, 16).ok_or(ParseError::InvalidChunkSize)? {
-                (0, _) => State::Trailers,
-                (size, _) => State::Chunk(size),
+            BodyState::ChunkSize => match leading_number(line, 16).ok_or(ParseError::InvalidChunkSize)? {
+                (0, _) => BodyState::Trailers,
+                (size, _) => BodyState::Chunk(size),
             },
-            State::ChunkEnd if line.is_empty() => State::ChunkSize,
-            State::ChunkEnd => return Err(ParseError::ChunkTooLong),
-            _ if line.is_empty() => State::Done,
+            BodyState::ChunkEnd if line.is_empty() => BodyState::ChunkSize,
+            BodyState::ChunkEnd => return Err(ParseError::ChunkTooLong),
+            _ if line.is_empty() => BodyState::Done,
             other => other,
         })
     }

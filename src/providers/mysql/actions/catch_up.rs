@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::mysql::client::resume;
 use crate::mysql::server::layout::require_gtids;
-use crate::mysql::server::state::State;
+use crate::mysql::server::state::MysqlState;
 use crate::mysql::settings::MysqlCatchUp;
 use crate::sdk::action::phases::refuse_read_only;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
@@ -32,10 +32,10 @@ impl TryAction for CatchUp {
         let ca_file = self.0.ca_file.as_deref();
         let (mut replica, mut source) =
             tokio::try_join!(resume(context, &self.0.url, ca_file), resume(context, &self.0.source, ca_file))?;
-        let (mut state, mut goal) = tokio::try_join!(State::fetch(&mut replica), State::fetch(&mut source))?;
+        let (mut state, mut goal) = tokio::try_join!(MysqlState::fetch(&mut replica), MysqlState::fetch(&mut source))?;
         if !state.errant(&goal).is_empty() {
             // The replica may have been read last.
-            goal = State::fetch(&mut source).await?;
+            goal = MysqlState::fetch(&mut source).await?;
         }
         context.keep(&self.0.source, source);
         if let Err(failure) = require_gtids(&goal).and(require_gtids(&state)) {
@@ -62,7 +62,7 @@ impl TryAction for CatchUp {
                 return Ok(Verified::NotYet { evidence: format!("it is {missing} transactions behind{reason}") });
             }
             tokio::time::sleep(POLL_INTERVAL).await;
-            state = State::fetch(&mut replica).await?;
+            state = MysqlState::fetch(&mut replica).await?;
         }
     }
 }

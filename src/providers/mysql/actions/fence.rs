@@ -7,7 +7,7 @@ use crate::mysql::client::{Flavor, Session, resume};
 use crate::mysql::server::events::Events;
 use crate::mysql::server::layout::fetch_unmanaged_with;
 use crate::mysql::server::privileges::{self, Need};
-use crate::mysql::server::state::State;
+use crate::mysql::server::state::MysqlState;
 use crate::mysql::server::{epoch, read_only};
 use crate::mysql::settings::MysqlFence;
 use crate::sdk::failure::Failure;
@@ -23,7 +23,7 @@ const PERSISTED_QUERY: &str = "SELECT 1 FROM performance_schema.persisted_variab
 pub(crate) struct Fence(pub(crate) MysqlFence);
 
 impl Fence {
-    async fn connect(&self, context: &ActionContext) -> Result<(Session, State), Failure> {
+    async fn connect(&self, context: &ActionContext) -> Result<(Session, MysqlState), Failure> {
         let mut session = resume(context, &self.0.url, self.0.ca_file.as_deref()).await?;
         let next: &[&str] = if session.flavor == Flavor::Mariadb { &[read_only::MARIADB_SET_BY_SQL] } else { &[] };
         let state = fetch_unmanaged_with(&mut session, next).await?;

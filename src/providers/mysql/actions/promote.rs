@@ -10,7 +10,7 @@ use crate::mysql::client::{Session, connect_by, resume};
 use crate::mysql::rebuild;
 use crate::mysql::server::events::{Events, Schedule};
 use crate::mysql::server::layout::{fetch_unmanaged_with, replica_problem, require_gtids};
-use crate::mysql::server::state::{Channel, SEMI_SYNC_SOURCE, State};
+use crate::mysql::server::state::{Channel, MysqlState, SEMI_SYNC_SOURCE};
 use crate::mysql::server::{comparison, epoch, read_only, relay_log, semi_sync};
 use crate::mysql::settings::MysqlPromote;
 use crate::sdk::action::last_known;
@@ -33,19 +33,19 @@ pub(crate) struct Promote {
 }
 
 impl Promote {
-    async fn connect(&self, context: &ActionContext, next: &[&str]) -> Result<(Session, State), Failure> {
+    async fn connect(&self, context: &ActionContext, next: &[&str]) -> Result<(Session, MysqlState), Failure> {
         let mut session = resume(context, &self.params.url, self.params.ca_file.as_deref()).await?;
         let state = fetch_unmanaged_with(&mut session, next).await?;
         Ok((session, state))
     }
 
     /// Reads the server `source`, if that responds within `patience`. A promotion does not need it to.
-    async fn connect_source(&self, patience: Duration) -> Option<(Session, State)> {
+    async fn connect_source(&self, patience: Duration) -> Option<(Session, MysqlState)> {
         let (deadline, ca_file) = (Instant::now() + patience, self.params.ca_file.as_deref());
         let login = connect_by(deadline + MAX_ALLOWANCE, self.params.source.as_ref()?, ca_file);
         let mut session = Allowance::start().scope(distance::timeout_at(deadline, login)).await.ok()?.ok()?;
         session.deadline = Instant::now() + patience;
-        let state = State::fetch(&mut session).await.ok()?;
+        let state = MysqlState::fetch(&mut session).await.ok()?;
         Some((session, state))
     }
 
@@ -86,7 +86,7 @@ impl Promote {
     }
 
     /// True for a primary whose replica is about to connect again, as it does after the primary's restart.
-    async fn expects_replica(&self, state: &State) -> bool {
+    async fn expects_replica(&self, state: &MysqlState) -> bool {
         if state.channel().is_some() {
             return false;
         }
@@ -100,7 +100,7 @@ impl Promote {
 }
 
 /// Compares a replica with its source.
-fn source_problem(state: &State, source: &State) -> Option<String> {
+fn source_problem(state: &MysqlState, source: &MysqlState) -> Option<String> {
     let channel = state.channel()?;
     if channel.source_id.is_some() && state.channel_from(source).is_none() {
         return Some(format!("it replicates from {}, which is not the primary", channel.source()));
@@ -121,7 +121,7 @@ fn source_problem(state: &State, source: &State) -> Option<String> {
 }
 
 /// Refuses a server whose data is not known to be what its GTIDs say.
-async fn check_promotable(session: &mut Session, state: &State) -> Result<(), Failure> {
+async fn check_promotable(session: &mut Session, state: &MysqlState) -> Result<(), Failure> {
     if rebuild::is_incomplete(session, state).await? {
         return Err(Failure::refused("its rebuild has not finished, so it has only a part of the data"));
     }

@@ -6,7 +6,7 @@ use crate::mysql::client::row::Row;
 use crate::mysql::client::{Flavor, Session, quote};
 use crate::mysql::rebuild::link::Link;
 use crate::mysql::server::privileges::{self, Need};
-use crate::mysql::server::state::State;
+use crate::mysql::server::state::MysqlState;
 use crate::mysql::server::{binary_log, contents, read_only};
 use crate::sdk::failure::{Failure, one_line};
 use crate::sdk::readiness::database::{Answer, DatabaseCheck, Question};
@@ -47,7 +47,7 @@ const RDS_LOCAL_TABLES: [&str; 3] = ["mysql.rds", "mysql.plugin", "innodb_memcac
 /// A server, with what the step knows of the other one.
 pub(super) struct Check<'a> {
     session: &'a mut Session,
-    state: &'a State,
+    state: &'a MysqlState,
     /// Its source, if the step names one and that responds.
     pub(super) source: Option<&'a mut Session>,
     /// The connection over which the old primary would replicate from it.
@@ -57,7 +57,7 @@ pub(super) struct Check<'a> {
 }
 
 impl<'a> Check<'a> {
-    pub(super) fn new(session: &'a mut Session, state: &'a State) -> Self {
+    pub(super) fn new(session: &'a mut Session, state: &'a MysqlState) -> Self {
         Self { session, state, source: None, link: None, starts_read_only: false }
     }
 
@@ -137,7 +137,7 @@ impl<'a> Check<'a> {
 }
 
 /// Names a replication filter of a replica.
-pub(super) fn filter_problem(state: &State) -> Option<String> {
+pub(super) fn filter_problem(state: &MysqlState) -> Option<String> {
     let status = &state.channel()?.status;
     let is_of_rds = |table: &str| RDS_LOCAL_TABLES.iter().any(|prefix| table.starts_with(prefix));
     let filter = REPLICA_FILTERS.into_iter().find(|filter| match status.text(filter) {

@@ -17,7 +17,7 @@ use crate::mysql::rebuild::steps::{Rebuild, check_source};
 use crate::mysql::rebuild::{self, dump, password};
 use crate::mysql::server::privileges::{self, Need};
 use crate::mysql::server::reused_gtids::{self, Reuse};
-use crate::mysql::server::state::{SEMI_SYNC_SOURCE, State};
+use crate::mysql::server::state::{MysqlState, SEMI_SYNC_SOURCE};
 use crate::mysql::server::variables::{self, Variable};
 use crate::mysql::server::{binary_log, contents, read_only, relay_log, restored, semi_sync};
 use crate::mysql::settings::{MysqlFollow, MysqlRejoin};
@@ -126,7 +126,7 @@ impl Rejoin {
     }
 
     /// Gives the source its semi-synchronous replication, once the server has caught up. Returns a note for the evidence.
-    async fn wait_for_replicas_again(&self, context: &ActionContext, primary: &State) -> ActionResult<String> {
+    async fn wait_for_replicas_again(&self, context: &ActionContext, primary: &MysqlState) -> ActionResult<String> {
         // The first connection may have been idle for hours.
         let mut source = connect(context, &self.params.source, self.params.ca_file.as_deref()).await?;
         if !self.params.replication.semi_synchronous {
@@ -155,7 +155,7 @@ impl Rejoin {
         if pair.own.channel().is_some() && pair.own.channel_from(&pair.primary).is_none() {
             // The relay log may be the last copy of transactions of a lost primary.
             let has_surplus = !pair.own.backlog().missing_from(&pair.primary.executed, "").is_empty();
-            let current = State::fetch(&mut pair.server).await?;
+            let current = MysqlState::fetch(&mut pair.server).await?;
             match relay_log::apply_and_stop(context, &mut pair.server, current).await {
                 Err(ActionError::NotSent(failure))
                     if failure.kind == FailureKind::Refused && (!has_surplus || self.params.discard) => {}
@@ -195,7 +195,7 @@ impl Rejoin {
         let is_usable = channel.is_some_and(|channel| channel.is_streaming() && channel.uses_gtids());
         if pair.own.channel().is_some() {
             pair.server.execute(context, "STOP REPLICA").await?;
-            pair.own = State::fetch(&mut pair.server).await?;
+            pair.own = MysqlState::fetch(&mut pair.server).await?;
         }
         self.stop_waiting_for_replicas(context, pair).await?;
         let own = &pair.own;
@@ -215,7 +215,7 @@ impl Rejoin {
         loop {
             // A receiver reports that it runs before the source has accepted its position.
             tokio::time::sleep(POLL_INTERVAL).await;
-            let state = State::fetch(&mut pair.server).await?;
+            let state = MysqlState::fetch(&mut pair.server).await?;
             let channel = state.channel().ok_or_else(|| Failure::retryable("its replication channel was removed"))?;
             if channel.needs_missing_log() {
                 return Ok(Outcome::LogMissing);
@@ -247,18 +247,19 @@ impl Rejoin {
 }
 
 /// True if replication alone keeps the server a copy of the primary.
-fn is_intact(own: &State, primary: &State) -> bool {
+fn is_intact(own: &MysqlState, primary: &MysqlState) -> bool {
     !own.is_writable() && own.errant(primary).is_empty() && !own.lacks_own_transactions(primary)
 }
 
 /// Says what a replica lacks that has caught up. Readiness reports a filter, which no copy would cure.
 async fn describe_lack(pair: &mut Pair) -> Result<Option<String>, Failure> {
     let Some(schema) = contents::missing_schema(&mut pair.server, &mut pair.source).await? else { return Ok(None) };
-    let filter = filter_problem(&State::fetch(&mut pair.server).await?).or(binary_log::filter(&mut pair.source).await?);
+    let filter =
+        filter_problem(&MysqlState::fetch(&mut pair.server).await?).or(binary_log::filter(&mut pair.source).await?);
     Ok(filter.is_none().then(|| format!("it lacks the schema {}", one_line(&schema))))
 }
 
-fn enable_semi_sync(state: &State, variable: Variable) -> Result<String, Failure> {
+fn enable_semi_sync(state: &MysqlState, variable: Variable) -> Result<String, Failure> {
     variable.persist_on(state).ok_or_else(|| {
         Failure::refused(format!("`semi_synchronous` is set, but the plugin with {} is not installed", variable.name()))
     })

@@ -7,7 +7,7 @@ use crate::mysql::client::connect;
 use crate::mysql::server::layout::require_gtids;
 use crate::mysql::server::privileges::{self, Need};
 use crate::mysql::server::read_only::prove_writable;
-use crate::mysql::server::state::State;
+use crate::mysql::server::state::MysqlState;
 use crate::mysql::settings::MysqlVerifyWrite;
 use crate::sdk::action::phases::refuse_read_only;
 use crate::sdk::readiness::database::Question;
@@ -23,7 +23,8 @@ impl TryAction for VerifyWrite {
         let subject = ready.subject.as_str();
         let session = connect(&ready.context, &self.0.url, self.0.ca_file.as_deref()).await;
         let mut session = session.map_err(|failure| finding_from_failure(subject, failure))?;
-        let state = State::fetch(&mut session).await.map_err(|error| finding_from_failure(subject, error.into()))?;
+        let state =
+            MysqlState::fetch(&mut session).await.map_err(|error| finding_from_failure(subject, error.into()))?;
         // RDS promotes without GTIDs, and has them off by default. No other step of its plan logs in to the replica.
         let problem = match require_gtids(&state) {
             Err(failure) if state.channel().is_some() => Some(failure.reason),
@@ -50,7 +51,7 @@ impl TryAction for VerifyWrite {
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         let mut session = connect(context, &self.0.url, self.0.ca_file.as_deref()).await?;
-        let state = State::fetch(&mut session).await?;
+        let state = MysqlState::fetch(&mut session).await?;
         Ok(prove_writable(&mut session, &state).await?)
     }
 }

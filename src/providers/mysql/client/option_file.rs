@@ -20,7 +20,7 @@ pub(crate) type Options = BTreeMap<String, String>;
 
 /// A line that has an effect.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Entry {
+pub(crate) enum OptionLine {
     Option(String, String),
     Include(PathBuf),
     IncludeDirectory(PathBuf),
@@ -74,12 +74,12 @@ impl Reader<'_> {
     fn apply(&mut self, text: &str) {
         for entry in parse(text, self.groups) {
             let mut included: Vec<PathBuf> = match entry {
-                Entry::Option(name, value) => {
+                OptionLine::Option(name, value) => {
                     self.options.insert(name, value);
                     continue;
                 }
-                Entry::Include(file) => vec![file],
-                Entry::IncludeDirectory(directory) => {
+                OptionLine::Include(file) => vec![file],
+                OptionLine::IncludeDirectory(directory) => {
                     let files = std::fs::read_dir(directory).into_iter().flatten().flatten().map(|file| file.path());
                     files.filter(|file| file.extension().is_some_and(|extension| extension == "cnf")).collect()
                 }
@@ -93,13 +93,13 @@ impl Reader<'_> {
 }
 
 /// Returns the includes of a file, and the options of `groups`.
-pub(crate) fn parse(text: &str, groups: &[&str]) -> Vec<Entry> {
+pub(crate) fn parse(text: &str, groups: &[&str]) -> Vec<OptionLine> {
     let (mut entries, mut is_selected) = (Vec::new(), false);
     for line in text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with(['#', ';'])) {
         if let Some(directory) = line.strip_prefix("!includedir") {
-            entries.push(Entry::IncludeDirectory(directory.trim().into()));
+            entries.push(OptionLine::IncludeDirectory(directory.trim().into()));
         } else if let Some(file) = line.strip_prefix("!include") {
-            entries.push(Entry::Include(file.trim().into()));
+            entries.push(OptionLine::Include(file.trim().into()));
         } else if let Some((name, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             is_selected = groups.iter().any(|group| group.eq_ignore_ascii_case(name.trim()));
         } else if is_selected {
@@ -109,7 +109,7 @@ pub(crate) fn parse(text: &str, groups: &[&str]) -> Vec<Entry> {
             let name = name.strip_prefix("loose-").unwrap_or(&name);
             // `password` without a value prompts for one.
             if name != "password" || line.contains('=') {
-                entries.push(Entry::Option(name.to_owned(), unquote(value.trim())));
+                entries.push(OptionLine::Option(name.to_owned(), unquote(value.trim())));
             }
         }
     }
@@ -179,7 +179,7 @@ mod tests {
     fn values_are_unquoted_and_other_groups_are_skipped() {
         let text = "user=early\n[mysqld]\nuser=mysql\n[Client] # tools\nuser = dr # name\npassword\n\
                     password=\"a#b\\\"c\\s\\d\"\nloose_ssl_mode=REQUIRED\n;ssl-ca=x\nssl";
-        let option = |name: &str, value: &str| Entry::Option(name.into(), value.into());
+        let option = |name: &str, value: &str| OptionLine::Option(name.into(), value.into());
         assert_eq!(
             parse(text, &GROUPS),
             [option("user", "dr"), option("password", "a#b\"c \\d"), option("ssl-mode", "REQUIRED"), option("ssl", "")]

@@ -7,7 +7,7 @@ use futures::FutureExt;
 use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::primaries::Server;
+use super::primaries::SeenServer;
 use crate::mysql::client::error::ClientError;
 use crate::mysql::server::contents;
 use crate::mysql::server::reused_gtids::{self, Reuse};
@@ -43,7 +43,7 @@ struct Comparison {
 
 impl Divergence {
     /// Starts a comparison if one is due. Returns true if the servers are known to differ.
-    pub(super) fn update(&mut self, replica: Arc<Server>, source: Option<Arc<Server>>) -> bool {
+    pub(super) fn update(&mut self, replica: Arc<SeenServer>, source: Option<Arc<SeenServer>>) -> bool {
         if let Some(finished) = self.running.as_mut().and_then(FutureExt::now_or_never) {
             self.running = None;
             self.last = finished.ok();
@@ -64,7 +64,7 @@ impl Divergence {
         self.is_found
     }
 
-    fn is_due(&self, replica: &Server, source: &Server) -> bool {
+    fn is_due(&self, replica: &SeenServer, source: &SeenServer) -> bool {
         let Some(last) = &self.last else { return true };
         if replica.may_have_started_since(last.begun_at) || source.may_have_started_since(last.begun_at) {
             return true;
@@ -79,7 +79,7 @@ impl Divergence {
     }
 }
 
-async fn compare(replica: Arc<Server>, source: Arc<Server>) -> Comparison {
+async fn compare(replica: Arc<SeenServer>, source: Arc<SeenServer>) -> Comparison {
     let _turn = TURNS.acquire().await;
     let begun_at = Instant::now();
     let deadline = begun_at + reused_gtids::TIMEOUT;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::divergence::Divergence;
-use super::primaries::Server;
+use super::primaries::SeenServer;
 use crate::mysql::client::{Flavor, Session};
-use crate::mysql::server::state::State;
+use crate::mysql::server::state::MysqlState;
 use model::{ProbeFacts, Role, Symptom};
 
 /// The lineage of one probed server.
@@ -14,7 +14,7 @@ pub(super) enum Lineage {
     #[default]
     Unknown,
     Primary {
-        _published: Arc<Server>,
+        _published: Arc<SeenServer>,
     },
     Replica(Link),
 }
@@ -31,8 +31,8 @@ pub(super) struct Link {
 
 impl Lineage {
     /// Records a state, and corrects the facts of a replica that is no copy of its source.
-    pub(super) fn record(&mut self, session: &Session, state: &State, facts: &mut ProbeFacts) {
-        let server = Server::new(session, state);
+    pub(super) fn record(&mut self, session: &Session, state: &MysqlState, facts: &mut ProbeFacts) {
+        let server = SeenServer::new(session, state);
         *self = match (state.role(), state.channel()) {
             (Role::Primary, _) => {
                 server.publish(state.flavor);
@@ -52,8 +52,8 @@ impl Lineage {
 }
 
 impl Link {
-    fn record(&mut self, replica: Arc<Server>, state: &State, facts: &mut ProbeFacts) {
-        let source = Server::source_of(state);
+    fn record(&mut self, replica: Arc<SeenServer>, state: &MysqlState, facts: &mut ProbeFacts) {
+        let source = SeenServer::source_of(state);
         if let Some(lost) = self.lost_by_replacement(state, source.as_deref()) {
             // It is ahead of its source, and what it receives does not continue its data.
             facts.streaming = Some(false);
@@ -74,7 +74,7 @@ impl Link {
 
     /// Returns the number of transactions that a MySQL source lacks because it was replaced by an empty or older server.
     /// Both sides count from zero under its new UUID, so only their whole sets show that.
-    fn lost_by_replacement(&mut self, state: &State, source: Option<&Server>) -> Option<u64> {
+    fn lost_by_replacement(&mut self, state: &MysqlState, source: Option<&SeenServer>) -> Option<u64> {
         if state.flavor != Flavor::Mysql {
             return None;
         }

@@ -9,14 +9,14 @@ use crate::mysql::client::address::Address;
 use crate::mysql::client::error::ClientError;
 use crate::mysql::client::{Flavor, Session};
 use crate::mysql::server::gtid::Gtids;
-use crate::mysql::server::state::State;
+use crate::mysql::server::state::MysqlState;
 use crate::sdk::sync::lock;
 
 /// MySQL's primaries by UUID, which is globally unique. A server ID is not, so MariaDB's are listed by address.
-static PRIMARIES: Mutex<BTreeMap<String, Weak<Server>>> = Mutex::new(BTreeMap::new());
+static PRIMARIES: Mutex<BTreeMap<String, Weak<SeenServer>>> = Mutex::new(BTreeMap::new());
 
 /// A server as its probe last saw it.
-pub(super) struct Server {
+pub(super) struct SeenServer {
     pub(super) executed: Gtids,
     pub(super) address: Address,
     ip: IpAddr,
@@ -25,8 +25,8 @@ pub(super) struct Server {
     seen_at: Instant,
 }
 
-impl Server {
-    pub(super) fn new(session: &Session, state: &State) -> Arc<Self> {
+impl SeenServer {
+    pub(super) fn new(session: &Session, state: &MysqlState) -> Arc<Self> {
         Arc::new(Self {
             executed: state.executed.clone(),
             address: session.address.clone(),
@@ -38,7 +38,7 @@ impl Server {
     }
 
     /// Returns the source of a replica, if it is probed as a primary.
-    pub(super) fn source_of(replica: &State) -> Option<Arc<Self>> {
+    pub(super) fn source_of(replica: &MysqlState) -> Option<Arc<Self>> {
         let channel = replica.channel()?;
         let key = match replica.flavor {
             Flavor::Mysql => channel.source_id.clone()?,

@@ -3,7 +3,7 @@
 
 use crate::mysql::client::address::{Address, SslMode};
 use crate::mysql::client::{Flavor, Session, quote};
-use crate::mysql::server::state::State;
+use crate::mysql::server::state::MysqlState;
 use crate::mysql::settings::{DEFAULT_PORT, MysqlReplication};
 use crate::sdk::action::phases::run_blocking;
 use crate::sdk::failure::{Failure, FailureKind};
@@ -35,7 +35,11 @@ impl ClientCertificate {
 
 impl Link {
     /// Takes what `settings` leaves out from the connection to the source.
-    pub(crate) async fn new(settings: &MysqlReplication, source: &Session, replica: &State) -> Result<Self, Failure> {
+    pub(crate) async fn new(
+        settings: &MysqlReplication,
+        source: &Session,
+        replica: &MysqlState,
+    ) -> Result<Self, Failure> {
         let mut address = source.address.clone();
         if let Some(text) = &settings.address {
             (address.host, address.port) = parse_host_and_port(text, DEFAULT_PORT)

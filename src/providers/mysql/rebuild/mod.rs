@@ -19,7 +19,7 @@ mod table;
 
 use crate::mysql::client::error::ClientError;
 use crate::mysql::client::{Flavor, Session};
-use crate::mysql::server::state::State;
+use crate::mysql::server::state::MysqlState;
 use crate::sdk::failure::Failure;
 
 /// A clone leaves such tables empty. A dump copies them inconsistently, or without their history.
@@ -39,7 +39,7 @@ pub(super) async fn check_copyable(session: &mut Session) -> Result<(), Failure>
 
 /// True if a rebuild has begun to replace the server's data, and has not finished. Such a server looks like a fenced
 /// primary.
-pub(super) async fn is_incomplete(session: &mut Session, state: &State) -> Result<bool, ClientError> {
+pub(super) async fn is_incomplete(session: &mut Session, state: &MysqlState) -> Result<bool, ClientError> {
     if state.is_writable() || state.channel().is_some() {
         return Ok(false);
     }

@@ -4,7 +4,7 @@ use super::file_name;
 use super::record::RecordStore;
 use crate::mysql::client::{Session, connect};
 use crate::mysql::server::layout::{fetch_unmanaged, require_gtids};
-use crate::mysql::server::state::State;
+use crate::mysql::server::state::MysqlState;
 use crate::mysql::server::{contents, epoch};
 use crate::mysql::settings::MysqlRejoin;
 use crate::sdk::clients::Clients;
@@ -14,9 +14,9 @@ use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
 /// Both servers, with their last states.
 pub(crate) struct Pair {
     pub(crate) server: Session,
-    pub(crate) own: State,
+    pub(crate) own: MysqlState,
     pub(crate) source: Session,
-    pub(crate) primary: State,
+    pub(crate) primary: MysqlState,
 }
 
 impl Pair {
@@ -28,8 +28,8 @@ impl Pair {
 
     /// Reads both states again, the server's first.
     pub(crate) async fn refresh(&mut self) -> Result<(), Failure> {
-        self.own = State::fetch(&mut self.server).await?;
-        self.primary = State::fetch(&mut self.source).await?;
+        self.own = MysqlState::fetch(&mut self.server).await?;
+        self.primary = MysqlState::fetch(&mut self.source).await?;
         Ok(())
     }
 
@@ -59,7 +59,7 @@ impl Pair {
         }
         require_gtids(primary)?;
         // A MariaDB replica has GTIDs even if its channel does not use them.
-        require_gtids(&State { channels: Vec::new(), ..own.clone() })?;
+        require_gtids(&MysqlState { channels: Vec::new(), ..own.clone() })?;
         epoch::check(context, &mut pair.server).await?;
         Ok(pair)
     }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::link::Link;
 use crate::mysql::client::error::ClientError;
 use crate::mysql::client::{Flavor, Session, quote, setup};
-use crate::mysql::server::state::State;
+use crate::mysql::server::state::MysqlState;
 use crate::sdk::failure::Failure;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
 
@@ -23,7 +23,7 @@ pub(crate) enum Stored {
     Unreadable(String),
 }
 
-async fn read(replica: &mut Session, state: &State) -> Result<String, ClientError> {
+async fn read(replica: &mut Session, state: &MysqlState) -> Result<String, ClientError> {
     let rows = match state.flavor {
         Flavor::Mysql => replica.query("SELECT User_password FROM mysql.slave_master_info").await,
         Flavor::Mariadb => {
@@ -45,7 +45,7 @@ async fn read(replica: &mut Session, state: &State) -> Result<String, ClientErro
 }
 
 /// Compares the stored password of a replica that uses the account of `link` with the one that `link` has.
-pub(crate) async fn compare(replica: &mut Session, state: &State, link: &Link) -> Result<Stored, Failure> {
+pub(crate) async fn compare(replica: &mut Session, state: &MysqlState, link: &Link) -> Result<Stored, Failure> {
     let is_ours = state.channel().is_some_and(|channel| channel.status.text("source_user") == link.address.user);
     let Some(own) = link.address.password.as_ref().filter(|_| is_ours) else { return Ok(Stored::Current) };
     Ok(match read(replica, state).await {
@@ -77,7 +77,7 @@ pub(crate) async fn renew(
     let give_up = Instant::now() + LOGIN_PATIENCE;
     while Instant::now() < give_up {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let state = State::fetch(replica).await?;
+        let state = MysqlState::fetch(replica).await?;
         let Some(channel) = state.channel().filter(|channel| !channel.is_streaming()) else { break };
         if let Some(problem) = channel.problem().filter(|_| channel.is_login_rejected()) {
             replica.execute(context, &change_statement(replica.flavor, former)).await?;

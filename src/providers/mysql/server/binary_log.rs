@@ -1,6 +1,6 @@
 //! The ways in which a server can have data that its binary log lacks, so that equal GTIDs prove nothing.
 
-use super::state::State;
+use super::state::MysqlState;
 use crate::mysql::client::Session;
 use crate::mysql::client::error::ClientError;
 use crate::sdk::failure::{Failure, one_line};
@@ -15,7 +15,7 @@ const LOGGED_QUERY: &str = "SHOW GLOBAL STATUS WHERE Value <> '0' \
 
 /// Returns the reason that the log of a former primary may have lost its end. SQL cannot tell a crash from a shutdown.
 /// <https://dev.mysql.com/doc/refman/8.4/en/replication-options-binary-log.html#sysvar_sync_binlog>
-pub(crate) async fn doubt_after_restart(session: &mut Session, state: &State) -> Result<Option<String>, Failure> {
+pub(crate) async fn doubt_after_restart(session: &mut Session, state: &MysqlState) -> Result<Option<String>, Failure> {
     if state.channel().is_some() || !session.query(LOGGED_QUERY).await?.is_empty() {
         return Ok(None);
     }

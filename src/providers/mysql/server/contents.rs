@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::state::State;
+use super::state::MysqlState;
 use crate::mysql::client::Session;
 use crate::mysql::client::error::ClientError;
 
@@ -34,8 +34,8 @@ pub(crate) async fn describe(session: &mut Session) -> Result<String, ClientErro
 /// Returns a schema that the replica lacks although it has applied all transactions of its source.
 pub(crate) async fn missing_schema(replica: &mut Session, source: &mut Session) -> Result<Option<String>, ClientError> {
     let expected = schemas(source).await?;
-    let goal = State::fetch(source).await?.executed;
-    if !goal.is_within(&State::fetch(replica).await?.executed) || replica.query(SEES_ALL).await?.is_empty() {
+    let goal = MysqlState::fetch(source).await?.executed;
+    if !goal.is_within(&MysqlState::fetch(replica).await?.executed) || replica.query(SEES_ALL).await?.is_empty() {
         return Ok(None);
     }
     let missing = &expected - &schemas(replica).await?;

@@ -1,20 +1,20 @@
 //! Checks that a server is part of a layout whose roles failoverd can change.
 
-use super::state::State;
+use super::state::MysqlState;
 use crate::mysql::client::{Flavor, Session};
 use crate::sdk::failure::Failure;
 
 const METADATA_QUERY: &str = "SHOW DATABASES LIKE 'mysql_innodb_cluster_metadata'";
 
 /// Reads the state of a server, and refuses one that a manager controls or that has several sources.
-pub(crate) async fn fetch_unmanaged(session: &mut Session) -> Result<State, Failure> {
+pub(crate) async fn fetch_unmanaged(session: &mut Session) -> Result<MysqlState, Failure> {
     fetch_unmanaged_with(session, &[]).await
 }
 
 /// Like [`fetch_unmanaged`], and prefetches the queries that the caller makes `next`.
-pub(crate) async fn fetch_unmanaged_with(session: &mut Session, next: &[&str]) -> Result<State, Failure> {
-    session.prefetch(&[&[State::query(session.flavor).as_str(), METADATA_QUERY], next].concat()).await?;
-    let state = State::fetch(session).await?;
+pub(crate) async fn fetch_unmanaged_with(session: &mut Session, next: &[&str]) -> Result<MysqlState, Failure> {
+    session.prefetch(&[&[MysqlState::query(session.flavor).as_str(), METADATA_QUERY], next].concat()).await?;
+    let state = MysqlState::fetch(session).await?;
     let mut manager = state.manager();
     if manager.is_none() && state.flavor == Flavor::Mysql && !session.query(METADATA_QUERY).await?.is_empty() {
         let remedy =
@@ -35,7 +35,7 @@ pub(crate) async fn fetch_unmanaged_with(session: &mut Session, next: &[&str]) -
 }
 
 /// Fails unless the server's transactions have GTIDs.
-pub(crate) fn require_gtids(state: &State) -> Result<(), Failure> {
+pub(crate) fn require_gtids(state: &MysqlState) -> Result<(), Failure> {
     let remedy = match state.flavor {
         _ if state.has_gtids() => return Ok(()),
         Flavor::Mysql => "set gtid_mode = ON and enforce_gtid_consistency = ON",
@@ -45,7 +45,7 @@ pub(crate) fn require_gtids(state: &State) -> Result<(), Failure> {
 }
 
 /// Returns the first reason that a replica would make a bad primary.
-pub(crate) fn replica_problem(state: &State) -> Option<String> {
+pub(crate) fn replica_problem(state: &MysqlState) -> Option<String> {
     let Some(channel) = state.channel() else {
         return Some("it is not a replica: it was promoted already, or never was one".to_owned());
     };

@@ -107,13 +107,13 @@ fn is_like(name: &str, pattern: &str) -> bool {
     between.is_some_and(|name| middle.split('%').all(|part| name.contains(part)))
 }
 
-struct Server {
+struct ServerAccounts {
     site: Site,
     /// The most specific host first, as the server sorts them.
     accounts: Vec<Account>,
 }
 
-impl Server {
+impl ServerAccounts {
     fn new(address: Option<IpAddr>, mut accounts: Vec<Account>) -> Self {
         accounts.sort_by_key(|own| std::cmp::Reverse(own.host.find('%').unwrap_or(usize::MAX)));
         Self { site: Site { address, networks: accounts.iter().filter_map(Account::network).collect() }, accounts }
@@ -173,11 +173,11 @@ pub(crate) async fn objections(
     standby: &mut Session,
     seen: &[Client],
 ) -> Result<Vec<Objection>, Failure> {
-    let (primary, standby) = tokio::try_join!(Server::fetch(primary), Server::fetch(standby))?;
+    let (primary, standby) = tokio::try_join!(ServerAccounts::fetch(primary), ServerAccounts::fetch(standby))?;
     Ok(compare(&primary, &standby, seen))
 }
 
-fn compare(primary: &Server, standby: &Server, seen: &[Client]) -> Vec<Objection> {
+fn compare(primary: &ServerAccounts, standby: &ServerAccounts, seen: &[Client]) -> Vec<Objection> {
     // Such as the exporter on each machine.
     let has_counterpart = |own: &Account| {
         let is_own = |other: &Account| primary.accounts.iter().all(|any| any.user != other.user);
@@ -227,7 +227,7 @@ mod tests {
     fn replica_must_admit_each_client_from_where_it_will_run() {
         let server = |address: &str, host: &str, plugin: &str, digest: &str| {
             let (host, plugin, digest) = (host.into(), plugin.into(), digest.into());
-            Server::new(
+            ServerAccounts::new(
                 address.parse().ok(),
                 vec![Account { user: "web".into(), host, plugin, digest, ..Account::default() }],
             )

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use super::events::{Events, SCHEDULER_QUERY};
-use super::state::{SEMI_SYNC_SOURCE, State};
+use super::state::{MysqlState, SEMI_SYNC_SOURCE};
 use super::variables::Variable;
 use crate::mysql::client::error::ClientError;
 use crate::mysql::client::row::Row;
@@ -29,14 +29,14 @@ pub(crate) const MARIADB_SET_BY_SQL: &str = "SELECT LOWER(VARIABLE_NAME) FROM in
 const CANNOT_KILL: [Option<&str>; 2] = [Some("1094"), Some("1095")];
 
 /// Returns the statements that lift the fence. Releases up to 0.5.0 persisted both variables.
-fn lift_statements(state: &State) -> String {
+fn lift_statements(state: &MysqlState) -> String {
     let each = [Variable::SuperReadOnly, Variable::ReadOnly].into_iter().filter_map(|variable| variable.remove(state));
     each.collect::<Vec<_>>().join("; ")
 }
 
 /// Makes the server refuse writes. The statement waits for running writes and blocks new ones meanwhile, so a second
 /// connection ends the sessions that delay it.
-pub(crate) async fn set(context: &ActionContext, session: &mut Session, state: &State) -> ActionResult<()> {
+pub(crate) async fn set(context: &ActionContext, session: &mut Session, state: &MysqlState) -> ActionResult<()> {
     let (address, ip, id, deadline) = (session.address.clone(), session.ip, session.id(), session.deadline);
     let mut is_semi_sync_released = false;
     // Unlike PERSIST, GLOBAL holds no lock that the second connection needs.
@@ -108,7 +108,7 @@ async fn end_sessions(
     loop {
         kill_by_command(context, session, CLIENT_COMMANDS, spared).await?;
         tokio::time::sleep(GRACE).await;
-        let state = State::fetch(session).await?;
+        let state = MysqlState::fetch(session).await?;
         let is_waiting =
             state.variables.is_on(SEMI_SYNC_SOURCE) && state.status.is_on("rpl_semi_sync_source_wait_sessions");
         if let Some(statement) = Variable::SemiSyncSource.switch(&state, false)
@@ -121,7 +121,7 @@ async fn end_sessions(
 }
 
 /// True for a primary that is read-only just because it has started so: neither a fence nor a person has set that since.
-pub(crate) async fn is_held(session: &mut Session, state: &State) -> Result<bool, ClientError> {
+pub(crate) async fn is_held(session: &mut Session, state: &MysqlState) -> Result<bool, ClientError> {
     if state.role() != Role::Primary || state.is_writable() || state.variables.is_on("innodb_read_only") {
         return Ok(false);
     }
@@ -135,7 +135,7 @@ pub(crate) async fn is_held(session: &mut Session, state: &State) -> Result<bool
 /// Returns the reason that a restart would lift the fence. `starts_read_only` is what the configuration claims.
 pub(crate) async fn restart_problem(
     session: &mut Session,
-    state: &State,
+    state: &MysqlState,
     starts_read_only: bool,
 ) -> Result<Option<String>, Failure> {
     let remedy = match state.flavor {
@@ -156,17 +156,21 @@ pub(crate) async fn restart_problem(
 }
 
 /// Makes a stopped replica forget its source, and then take writes.
-pub(crate) async fn detach_and_lift(context: &ActionContext, session: &mut Session, state: &State) -> ActionResult<()> {
+pub(crate) async fn detach_and_lift(
+    context: &ActionContext,
+    session: &mut Session,
+    state: &MysqlState,
+) -> ActionResult<()> {
     session.execute(context, &format!("RESET REPLICA ALL; {}", lift_statements(state))).await
 }
 
 /// Makes the server writable.
-pub(crate) async fn lift(context: &ActionContext, session: &mut Session, state: &State) -> ActionResult<()> {
+pub(crate) async fn lift(context: &ActionContext, session: &mut Session, state: &MysqlState) -> ActionResult<()> {
     session.execute(context, &lift_statements(state)).await
 }
 
 /// Commits a statement that changes no data, and passes through the binary log like any write.
-pub(crate) async fn prove_writable(session: &mut Session, state: &State) -> Result<Verified, Failure> {
+pub(crate) async fn prove_writable(session: &mut Session, state: &MysqlState) -> Result<Verified, Failure> {
     // An administrator can write despite `read_only`, and a write on a replica would be an errant transaction.
     if !state.is_writable() || state.channel().is_some_and(|channel| channel.is_applying()) {
         return Ok(Verified::NotYet { evidence: state.describe() });

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::epoch;
-use super::state::State;
+use super::state::MysqlState;
 use crate::mysql::client::{Flavor, Session, quote};
 use crate::sdk::failure::Failure;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
@@ -14,16 +14,20 @@ const MARGIN: Duration = Duration::from_millis(500);
 
 /// Applies the relay log and stops both threads. The receiver runs until the backlog is applied, so the replica stays
 /// intact if that fails.
-pub(crate) async fn apply_and_stop(context: &ActionContext, session: &mut Session, state: State) -> ActionResult<()> {
+pub(crate) async fn apply_and_stop(
+    context: &ActionContext,
+    session: &mut Session,
+    state: MysqlState,
+) -> ActionResult<()> {
     apply(context, session, state).await?;
-    session.execute_and_prefetch(context, "STOP REPLICA IO_THREAD", &[&State::query(session.flavor)]).await?;
-    let state = State::fetch(session).await?;
+    session.execute_and_prefetch(context, "STOP REPLICA IO_THREAD", &[&MysqlState::query(session.flavor)]).await?;
+    let state = MysqlState::fetch(session).await?;
     apply(context, session, state).await?;
     session.execute_and_prefetch(context, "STOP REPLICA", &[epoch::QUERY]).await
 }
 
 /// Waits until the transactions that the relay log has in this `state` are applied.
-async fn apply(context: &ActionContext, session: &mut Session, mut state: State) -> ActionResult<()> {
+async fn apply(context: &ActionContext, session: &mut Session, mut state: MysqlState) -> ActionResult<()> {
     let Some(channel) = state.channel().cloned() else { return Ok(()) };
     if !channel.is_applying() && (!state.backlog().is_empty() || !channel.uses_gtids()) {
         if state.flavor == Flavor::Mariadb && !channel.is_receiver_started() {
@@ -35,7 +39,7 @@ async fn apply(context: &ActionContext, session: &mut Session, mut state: State)
             session.execute(context, &sql).await?;
         }
         session.execute(context, "START REPLICA SQL_THREAD").await?;
-        state = State::fetch(session).await?;
+        state = MysqlState::fetch(session).await?;
     }
     loop {
         let Some(current) = state.channel() else { return Ok(()) };
@@ -54,6 +58,6 @@ async fn apply(context: &ActionContext, session: &mut Session, mut state: State)
             return Err(Failure::retryable(format!("{backlog} received transactions are not applied yet")).into());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
-        state = State::fetch(session).await?;
+        state = MysqlState::fetch(session).await?;
     }
 }

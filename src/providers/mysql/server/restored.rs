@@ -4,7 +4,7 @@
 //! <https://mariadb.com/kb/en/setting-up-a-replica-with-mariabackup/>
 
 use super::gtid::Gtids;
-use super::state::State;
+use super::state::MysqlState;
 use crate::mysql::client::error::ClientError;
 use crate::mysql::client::{Flavor, Session, quote};
 
@@ -14,7 +14,7 @@ const FILES: [&str; 2] = ["mariadb_backup_binlog_info", "xtrabackup_binlog_info"
 /// Returns the position of the backup, if the server has logged nothing since and does not replicate.
 ///
 /// The file stays for good. It is outdated once the server has a log of its own, or has replicated beyond it.
-pub(crate) async fn backup_position(server: &mut Session, state: &State) -> Result<Option<Gtids>, ClientError> {
+pub(crate) async fn backup_position(server: &mut Session, state: &MysqlState) -> Result<Option<Gtids>, ClientError> {
     if state.flavor != Flavor::Mariadb || state.channel().is_some() || !state.variables.is_on("log_bin") {
         return Ok(None);
     }

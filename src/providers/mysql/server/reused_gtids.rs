@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::gtid::Gtids;
 use super::log_events::{Start, Transaction, read_beginning};
-use super::state::State;
+use super::state::MysqlState;
 use crate::mysql::client::error::ClientError;
 use crate::mysql::client::row::Row;
 use crate::mysql::client::{Flavor, Session, quote};
@@ -56,7 +56,7 @@ async fn differ_at_known_gtid(first: &mut Session, second: &mut Session) -> Resu
     if known.is_empty() {
         return Ok(false);
     }
-    let executed = [State::fetch(first).await?.executed, State::fetch(second).await?.executed];
+    let executed = [MysqlState::fetch(first).await?.executed, MysqlState::fetch(second).await?.executed];
     for (gtid, before) in known.iter().filter(|(gtid, _)| executed.iter().all(|own| gtid.is_within(own))) {
         let mut times = Vec::new();
         for (server, executed) in [&mut *first, &mut *second].into_iter().zip(&executed) {
@@ -81,7 +81,7 @@ fn remember(gtid: Gtids, before: Gtids) {
 }
 
 async fn after_restarts_of(server: &mut Session, other: &mut Session) -> Result<Reuse, ClientError> {
-    let (own, copy) = (State::fetch(server).await?, State::fetch(other).await?);
+    let (own, copy) = (MysqlState::fetch(server).await?, MysqlState::fetch(other).await?);
     let received = copy.executed.union(&copy.backlog());
     if !received.has_origin(own.id()) || !other.query(OWN_CLOCK_QUERY).await?.is_empty() {
         return Ok(Reuse::NotFound);

@@ -3,7 +3,7 @@
 //! The suspension is never persisted, so after a restart the server has what its owner has configured by then. Until
 //! then, the daemon remembers that it was the one who turned the variable off (`semi_sync_returns_unless_the_owner_has_changed_it`).
 
-use super::state::{SEMI_SYNC_SOURCE, State};
+use super::state::{MysqlState, SEMI_SYNC_SOURCE};
 use super::variables::Variable;
 use crate::mysql::client::error::ClientError;
 use crate::mysql::client::{Flavor, Session, quote};
@@ -17,7 +17,7 @@ fn record_name(session: &Session) -> String {
 
 /// Returns a text that changes when the server restarts, and on MySQL when anybody sets the variable. The end of a
 /// `UUID()` holds a number that the server draws at its start.
-async fn stamp(session: &mut Session, state: &State) -> Result<String, ClientError> {
+async fn stamp(session: &mut Session, state: &MysqlState) -> Result<String, ClientError> {
     let mut stamp = session.query("SELECT RIGHT(UUID(), 17)").await?.pop().unwrap_or_default().first().to_owned();
     if state.flavor == Flavor::Mysql {
         let name = quote(state.variables.name(SEMI_SYNC_SOURCE).unwrap_or_default());
@@ -35,7 +35,7 @@ pub(crate) async fn suspend(
     context: &ActionContext,
     clients: &Clients,
     session: &mut Session,
-    state: &State,
+    state: &MysqlState,
 ) -> ActionResult<()> {
     let statement = Variable::SemiSyncSource.switch(state, false);
     let Some(statement) = statement.filter(|_| state.variables.is_on(SEMI_SYNC_SOURCE)) else { return Ok(()) };
@@ -53,7 +53,7 @@ pub(crate) async fn resume(context: &ActionContext, clients: &Clients, primary: 
     let Some(Some(suspended)) = last_known::load::<Option<String>>(clients, &name).await else {
         return Ok(String::new());
     };
-    let (state, mut note) = (State::fetch(primary).await?, String::new());
+    let (state, mut note) = (MysqlState::fetch(primary).await?, String::new());
     if let Some(statement) = Variable::SemiSyncSource.switch(&state, true)
         && !state.variables.is_on(SEMI_SYNC_SOURCE)
         && stamp(primary, &state).await? == suspended

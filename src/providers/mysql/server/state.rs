@@ -25,7 +25,7 @@ pub(crate) const SEMI_SYNC_REPLICA: &str = "rpl_semi_sync_replica_enabled";
 
 /// The state of a server.
 #[derive(Clone, Debug)]
-pub(crate) struct State {
+pub(crate) struct MysqlState {
     pub(crate) flavor: Flavor,
     pub(crate) channels: Vec<Channel>,
     /// All transactions that the server has applied or is committing.
@@ -39,14 +39,14 @@ pub(crate) struct State {
 /// A connection to a source.
 #[derive(Clone, Debug)]
 pub(crate) struct Channel {
-    /// The identity of the source as in [`State::id`], or `None` until the first connection.
+    /// The identity of the source as in [`MysqlState::id`], or `None` until the first connection.
     pub(crate) source_id: Option<String>,
     /// The transactions that were written to the relay log.
     pub(crate) retrieved: Gtids,
     pub(crate) status: Row,
 }
 
-impl State {
+impl MysqlState {
     /// Returns the query of [`Self::fetch`].
     pub(crate) fn query(flavor: Flavor) -> String {
         let first = if flavor == Flavor::Mysql { MYSQL_QUERY } else { MARIADB_QUERY };

@@ -5,7 +5,7 @@
 //! off by removing the line.
 //! <https://dev.mysql.com/doc/refman/8.4/en/persisted-system-variables.html>
 
-use super::state::{SEMI_SYNC_REPLICA, SEMI_SYNC_SOURCE, State};
+use super::state::{MysqlState, SEMI_SYNC_REPLICA, SEMI_SYNC_SOURCE};
 use crate::mysql::client::error::ClientError;
 use crate::mysql::client::{Session, quote_identifier};
 use crate::sdk::traits::{ActionContext, ActionResult};
@@ -50,29 +50,29 @@ impl Variable {
     }
 
     /// Like [`Self::set`] for a switch, in the server's spelling. `None` if the server has no such variable.
-    pub(crate) fn switch(self, state: &State, is_on: bool) -> Option<String> {
+    pub(crate) fn switch(self, state: &MysqlState, is_on: bool) -> Option<String> {
         Some(format!("SET GLOBAL {} = {}", state.variables.name(self.name())?, u8::from(is_on)))
     }
 
     /// Returns the statement that turns it on, also after a restart where the server can store that.
-    pub(crate) fn persist_on(self, state: &State) -> Option<String> {
+    pub(crate) fn persist_on(self, state: &MysqlState) -> Option<String> {
         let scope = if can_persist(state) { "PERSIST" } else { "GLOBAL" };
         Some(format!("SET {scope} {} = 1", state.variables.name(self.name())?))
     }
 
     /// Returns the statements that undo [`Self::persist_on`]. After a restart, the option file decides again.
-    pub(crate) fn remove(self, state: &State) -> Option<String> {
+    pub(crate) fn remove(self, state: &MysqlState) -> Option<String> {
         let (name, off) = (state.variables.name(self.name())?, self.switch(state, false)?);
         Some(if can_persist(state) { format!("RESET PERSIST IF EXISTS {name}; {off}") } else { off })
     }
 }
 
-fn can_persist(state: &State) -> bool {
+fn can_persist(state: &MysqlState) -> bool {
     state.variables.is_on("persisted_globals_load")
 }
 
 /// Returns the variables that an earlier release has persisted as `OFF`. A user who may not read that is shown none.
-pub(crate) async fn leftovers(session: &mut Session, state: &State) -> Result<Vec<String>, ClientError> {
+pub(crate) async fn leftovers(session: &mut Session, state: &MysqlState) -> Result<Vec<String>, ClientError> {
     if !can_persist(state) {
         return Ok(Vec::new());
     }
@@ -86,7 +86,7 @@ pub(crate) async fn leftovers(session: &mut Session, state: &State) -> Result<Ve
 pub(crate) async fn remove_leftovers(
     context: &ActionContext,
     session: &mut Session,
-    state: &State,
+    state: &MysqlState,
 ) -> ActionResult<()> {
     for name in leftovers(session, state).await? {
         let name = quote_identifier(&name);

@@ -40,7 +40,7 @@ const REBUILD: &str =
     "stop its members, copy their data, run `patronictl remove`, and create it anew as a standby cluster";
 
 /// The server of a member that answers.
-struct Server {
+struct MemberSession {
     member: Member,
     session: Session,
     log: Log,
@@ -55,7 +55,7 @@ struct Survey {
     own: Snapshot,
     source: Snapshot,
     source_log: Log,
-    servers: Vec<Server>,
+    servers: Vec<MemberSession>,
     /// The members whose servers do not answer.
     silent: Vec<(Member, Failure)>,
     /// The name of a member that is a primary.
@@ -102,7 +102,7 @@ impl Change {
 }
 
 impl Survey {
-    fn leader(&self) -> Option<&Server> {
+    fn leader(&self) -> Option<&MemberSession> {
         self.servers.iter().find(|server| server.member.is_leader)
     }
 
@@ -194,7 +194,7 @@ impl Rejoin {
                 stream_problem = replication_problem(&session, &source_leader, deadline).await?;
             }
             let log = fetch_log(&session, deadline).await?;
-            servers.push(Server { member, session, log, fork: None, is_twin: false });
+            servers.push(MemberSession { member, session, log, fork: None, is_twin: false });
         }
         // It is read last, so that no member that follows it seems to be ahead.
         let source_log = fetch_log(&source_leader, deadline).await?;
@@ -303,7 +303,7 @@ impl Rejoin {
         survey: &Survey,
         commits: &mut Option<u64>,
     ) -> ActionResult<Option<String>> {
-        let mut servers: Vec<&Server> = survey.servers.iter().collect();
+        let mut servers: Vec<&MemberSession> = survey.servers.iter().collect();
         servers.sort_by_key(|server| std::cmp::Reverse((server.log.timeline, server.log.end)));
         let mut surpluses = Vec::new();
         for (index, server) in servers.iter().enumerate() {
@@ -332,7 +332,7 @@ impl Rejoin {
     }
 
     /// Promotes the read-only leader by SQL. Patroni never announces it as a primary, and demotes it in its next loop.
-    async fn start_timeline(&self, context: &ActionContext, leader: &Server) -> ActionResult<()> {
+    async fn start_timeline(&self, context: &ActionContext, leader: &MemberSession) -> ActionResult<()> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
         let sql = "SELECT (current_setting('default_transaction_read_only') = 'on')::text";
         if leader.session.query_value(sql, deadline).await? != "true" {

@@ -66,7 +66,7 @@ enum Standing {
 }
 
 #[derive(Default)]
-struct State {
+struct HeartbeatState {
     standing: Standing,
     /// The time of the heartbeat that the last attempt used. No attempt uses it again.
     used: Option<Instant>,
@@ -77,7 +77,7 @@ pub(super) struct Heartbeat {
     clients: Arc<Clients>,
     timeout: Duration,
     last_sent: Arc<LastSent>,
-    state: Mutex<State>,
+    state: Mutex<HeartbeatState>,
 }
 
 impl Heartbeat {

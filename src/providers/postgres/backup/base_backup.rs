@@ -19,11 +19,11 @@ const MAX_MANIFEST_BYTES: u64 = 256 << 20;
 #[derive(Deserialize)]
 struct Manifest {
     #[serde(rename = "Files")]
-    files: Vec<Entry>,
+    files: Vec<ManifestEntry>,
 }
 
 #[derive(Deserialize)]
-struct Entry {
+struct ManifestEntry {
     #[serde(rename = "Path", default)]
     path: String,
     #[serde(rename = "Last-Modified")]
@@ -51,7 +51,8 @@ impl BaseBackup {
         };
         // A tablespace links to a directory that the live server may be using.
         let has_links = std::fs::read_dir(directory.join("pg_tblspc")).is_ok_and(|mut links| links.next().is_some());
-        let is_external = |file: &Entry| file.path.starts_with("pg_tblspc/") || file.path.contains("/INCREMENTAL.");
+        let is_external =
+            |file: &ManifestEntry| file.path.starts_with("pg_tblspc/") || file.path.contains("/INCREMENTAL.");
         Some(Self {
             directory: directory.to_owned(),
             ended: Offset::UTC.to_timestamp(newest).ok()?,

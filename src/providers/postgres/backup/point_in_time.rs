@@ -97,7 +97,7 @@ impl AddedAction for PostgresRecovery {
 }
 
 #[derive(PartialEq, Eq)]
-enum Server {
+enum RestoredServer {
     Absent,
     Stopped,
     Running,
@@ -155,7 +155,7 @@ impl PointInTime {
         self.program(self.params.bin_directory.join("pg_ctl"), arguments(words), owner)
     }
 
-    async fn observe_server(&self, context: &ActionContext) -> Result<(Server, Owner), Failure> {
+    async fn observe_server(&self, context: &ActionContext) -> Result<(RestoredServer, Owner), Failure> {
         let (owner, key) = (self.on_disk(context, Self::owner).await?, marker_key(context));
         let exists = self.on_disk(context, move |action| match fs::read_to_string(action.directory().join(MARKER)) {
             Ok(marker) if marker == key => Ok(true),
@@ -163,10 +163,10 @@ impl PointInTime {
             _ => Err(io::Error::other("it exists: stop its server and delete it, or name another directory")),
         });
         if !exists.await? {
-            return Ok((Server::Absent, owner));
+            return Ok((RestoredServer::Absent, owner));
         }
         let status = self.pg_ctl(&["status"], owner).output(call_deadline(context, READ_TIMEOUT), None).await?;
-        Ok((if status.well { Server::Running } else { Server::Stopped }, owner))
+        Ok((if status.well { RestoredServer::Running } else { RestoredServer::Stopped }, owner))
     }
 
     async fn choose_backup(&self, context: &ActionContext) -> Result<BaseBackup, Failure> {
@@ -300,7 +300,7 @@ async fn run(context: &ActionContext, program: Program) -> ActionResult<()> {
 
 impl TryAction for PointInTime {
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
-        if self.observe_server(context).await?.0 == Server::Running {
+        if self.observe_server(context).await?.0 == RestoredServer::Running {
             return Ok(match self.try_verify(context).await? {
                 Verified::Yes { evidence, .. } => Observed::Done { evidence },
                 _ => Observed::InProgress { evidence: "the server is recovering".into() },
@@ -315,12 +315,12 @@ impl TryAction for PointInTime {
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let (server, owner) = self.observe_server(context).await?;
-        if server == Server::Running {
+        if server == RestoredServer::Running {
             return Ok(Applied::Accepted { evidence: "the server runs already".into() });
         }
         let (backup, marker) = (self.choose_backup(context).await?, marker_key(context));
         let create = move |action: &Self| {
-            if server == Server::Stopped {
+            if server == RestoredServer::Stopped {
                 action.remove()?;
             }
             action.create(&marker, owner)
@@ -348,7 +348,7 @@ impl TryAction for PointInTime {
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        if self.observe_server(context).await?.0 != Server::Running {
+        if self.observe_server(context).await?.0 != RestoredServer::Running {
             return Ok(Verified::Failed { reason: self.explain_stop(context).await });
         }
         // The server refuses connections until it has reached the time.
@@ -368,10 +368,10 @@ impl TryAction for PointInTime {
 
     async fn try_compensate(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let (server, owner) = self.observe_server(context).await?;
-        if server == Server::Running {
+        if server == RestoredServer::Running {
             run(context, self.pg_ctl(&["stop", "--mode=immediate"], owner)).await?;
         }
-        if server != Server::Absent {
+        if server != RestoredServer::Absent {
             let permit = context.acquire_permit()?;
             permit.send(self.on_disk(context, Self::remove)).await?;
         }

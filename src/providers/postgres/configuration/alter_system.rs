@@ -3,7 +3,7 @@
 
 use std::time::Instant;
 
-use super::entries::{Configuration, Entry, Visibility};
+use super::entries::{Configuration, SettingLine, Visibility};
 use super::lines::{self, Line};
 use crate::postgres::client::Session;
 use crate::postgres::quote::quote_literal;
@@ -55,7 +55,7 @@ pub(crate) async fn read(session: &Session, deadline: Instant) -> Result<Configu
          WHERE {UNREADABLE_FILE} OR lower(name) IN ({}) OR name LIKE 'failoverd.%' ORDER BY seqno",
         names.join(", ")
     );
-    match session.query_all::<Entry>(&sql, deadline).await {
+    match session.query_all::<SettingLine>(&sql, deadline).await {
         Ok(entries) if entries.iter().all(|entry| !entry.name.is_empty()) => {
             Ok(Configuration::new(entries, Visibility::All))
         }

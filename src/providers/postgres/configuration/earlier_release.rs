@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::entries::{Configuration, Entry, digest};
+use super::entries::{Configuration, SettingLine, digest};
 use super::lines;
 
 /// The lines that an earlier release or the owner may have written: the digests of their values, by name.
@@ -44,11 +44,14 @@ pub(super) fn remove_empty_lines(configuration: &mut Configuration, is_standby: 
 
 /// Returns the lines that cannot be told from the owner's, as long as the marks of an earlier release show that it has
 /// written any. `may_be_copied` selects the settings that a first standby has got from its primary.
-pub(crate) fn doubtful_lines(configuration: &Configuration, may_be_copied: impl Fn(&Entry) -> bool) -> DoubtfulLines {
+pub(crate) fn doubtful_lines(
+    configuration: &Configuration,
+    may_be_copied: impl Fn(&SettingLine) -> bool,
+) -> DoubtfulLines {
     let is_rejoined = was_rejoined(configuration);
     let has_restored_names =
         configuration.altered(lines::HELD) == Some("off") || configuration.altered(lines::SUSPENDED_NAMES) == Some("");
-    let is_doubtful = |entry: &&Entry| {
+    let is_doubtful = |entry: &&SettingLine| {
         let has_record = lines::ALL.iter().any(|line| line.name() == entry.name && configuration.is_ours(*line));
         let may_be_ours = if entry.name == lines::STANDBY_NAMES.name() {
             has_restored_names && entry.value != super::standby_names::FENCE_NAME
@@ -76,7 +79,7 @@ pub(crate) fn examine(configuration: &mut Configuration) -> DoubtfulLines {
 }
 
 /// Returns the owner's lines that a doubtful one, still unchanged, keeps from taking effect.
-pub(crate) fn hidden_by<'a>(configuration: &'a Configuration, doubtful: &DoubtfulLines) -> Vec<&'a Entry> {
+pub(crate) fn hidden_by<'a>(configuration: &'a Configuration, doubtful: &DoubtfulLines) -> Vec<&'a SettingLine> {
     let hidden = |(name, value): (&String, &String)| {
         let altered = configuration.last(name, true).filter(|altered| digest(&altered.value) == *value)?;
         configuration.last(name, false).filter(|hidden| hidden.value != altered.value)

@@ -16,7 +16,7 @@ pub(crate) const AUTO_CONF: &str = "postgresql.auto.conf";
 
 /// A line of a configuration file. It has no `Debug`, because a value may be a secret.
 #[derive(Clone, Deserialize)]
-pub(crate) struct Entry {
+pub(crate) struct SettingLine {
     /// In lower case.
     pub(crate) name: String,
     pub(crate) value: String,
@@ -25,7 +25,7 @@ pub(crate) struct Entry {
     pub(crate) line: usize,
 }
 
-impl Entry {
+impl SettingLine {
     pub(super) fn is_altered(&self) -> bool {
         self.file.ends_with(AUTO_CONF)
     }
@@ -70,7 +70,7 @@ const ALREADY_CHANGED: &str = "changed";
 
 /// The lines of a server's configuration in the order in which it reads them, and the edits that are not saved yet.
 pub(crate) struct Configuration {
-    pub(super) entries: Vec<Entry>,
+    pub(super) entries: Vec<SettingLine>,
     pub(super) visibility: Visibility,
     /// In an order in which an interruption never loses a value of the owner's.
     pub(super) edits: Vec<Edit>,
@@ -86,7 +86,7 @@ pub(crate) fn digest(text: &str) -> String {
 }
 
 impl Configuration {
-    pub(super) fn new(entries: Vec<Entry>, visibility: Visibility) -> Self {
+    pub(super) fn new(entries: Vec<SettingLine>, visibility: Visibility) -> Self {
         Self { entries, visibility, edits: Vec::new() }
     }
 
@@ -107,7 +107,7 @@ impl Configuration {
             .collect()
     }
 
-    pub(super) fn last(&self, name: &str, is_altered: bool) -> Option<&Entry> {
+    pub(super) fn last(&self, name: &str, is_altered: bool) -> Option<&SettingLine> {
         self.entries.iter().rfind(|entry| entry.name == name && entry.is_altered() == is_altered)
     }
 
@@ -182,7 +182,7 @@ impl Configuration {
         }
         self.entries.retain(|entry| entry.name != name || !entry.is_altered());
         if let Some(value) = value {
-            self.entries.push(Entry {
+            self.entries.push(SettingLine {
                 name: name.to_owned(),
                 value: value.to_owned(),
                 file: AUTO_CONF.into(),

@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use super::entries::{AUTO_CONF, Configuration, Entry, Visibility};
+use super::entries::{AUTO_CONF, Configuration, SettingLine, Visibility};
 use crate::postgres::client::owner::Owner;
 use crate::sdk::host::private_file;
 
@@ -122,7 +122,7 @@ fn read_if_exists(path: &Path) -> io::Result<Vec<u8>> {
     }
 }
 
-fn read_file(path: &Path, depth: usize, entries: &mut Vec<Entry>, sources: &mut Sources) -> io::Result<()> {
+fn read_file(path: &Path, depth: usize, entries: &mut Vec<SettingLine>, sources: &mut Sources) -> io::Result<()> {
     if depth > MAX_INCLUDE_DEPTH {
         return Err(io::Error::other("includes are nested too deeply"));
     }
@@ -157,10 +157,10 @@ fn included_files(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-fn parse(file: &Path, bytes: &[u8]) -> Vec<Entry> {
+fn parse(file: &Path, bytes: &[u8]) -> Vec<SettingLine> {
     let entry = |(index, line): (usize, &str)| {
         let (name, value) = parse_line(line)?;
-        Some(Entry { name, value, file: file.to_owned(), line: index + 1 })
+        Some(SettingLine { name, value, file: file.to_owned(), line: index + 1 })
     };
     String::from_utf8_lossy(bytes).lines().enumerate().filter_map(entry).collect()
 }

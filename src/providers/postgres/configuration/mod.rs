@@ -12,7 +12,7 @@ pub(crate) mod recovery;
 pub(crate) mod standby_names;
 pub(crate) mod upkeep;
 
-pub(crate) use entries::{AUTO_CONF, Configuration, Entry, digest};
+pub(crate) use entries::{AUTO_CONF, Configuration, SettingLine, digest};
 
 #[cfg(test)]
 mod tests;

@@ -12,9 +12,9 @@ use super::{AUTO_CONF, Configuration, earlier_release};
 
 const NAMES: Line = lines::STANDBY_NAMES;
 
-struct Server(tempfile::TempDir);
+struct ServerFiles(tempfile::TempDir);
 
-impl Server {
+impl ServerFiles {
     fn new(main: &str, auto: &str) -> Self {
         let server = Self(tempfile::tempdir().unwrap());
         server.write("postgresql.conf", main);
@@ -56,7 +56,7 @@ impl Server {
 fn lifted_fence_leaves_the_files_as_they_were() {
     let own = "synchronous_standby_names = 'b'\n";
     for (main, auto) in [("", ""), ("synchronous_standby_names = a", ""), ("synchronous_standby_names = a", own)] {
-        let server = Server::new(main, auto);
+        let server = ServerFiles::new(main, auto);
         server.set_names(FENCE_NAME);
         server.tidy(NextStart::HeldPrimary, &Limits::new());
         assert_eq!(server.value(NAMES).as_deref(), Some(FENCE_NAME));
@@ -67,7 +67,7 @@ fn lifted_fence_leaves_the_files_as_they_were() {
 
 #[test]
 fn change_during_a_fence_counts_once_it_is_lifted() {
-    let server = Server::new("", "");
+    let server = ServerFiles::new("", "");
     server.set_names("mirrored");
     server.set_names(FENCE_NAME);
     server.lift();
@@ -83,7 +83,7 @@ fn change_during_a_fence_counts_once_it_is_lifted() {
 
 #[test]
 fn line_gives_way_to_a_later_change_and_to_nothing_else() {
-    let server = Server::new("synchronous_standby_names = a", "");
+    let server = ServerFiles::new("synchronous_standby_names = a", "");
     server.set_names("");
     server.write("postgresql.conf", "work_mem = 1MB\nsynchronous_standby_names = 'a' # as before");
     server.tidy(NextStart::Primary, &Limits::new());
@@ -97,7 +97,7 @@ fn line_gives_way_to_a_later_change_and_to_nothing_else() {
 
 #[test]
 fn displaced_line_returns_only_while_ours_is_unchanged() {
-    let server = Server::new("", "wal_keep_size = '64'\n");
+    let server = ServerFiles::new("", "wal_keep_size = '64'\n");
     server.edit(|configuration| configuration.replace(lines::WAL_KEEP_SIZE, "1000"));
     server.write(AUTO_CONF, &server.auto().replace("wal_keep_size = '1000'", "wal_keep_size = '5'"));
     server.edit(|configuration| configuration.take_back(lines::WAL_KEEP_SIZE));
@@ -106,7 +106,8 @@ fn displaced_line_returns_only_while_ours_is_unchanged() {
 
 #[test]
 fn hold_ignores_old_targets_and_a_recovery_of_the_owner_does_not() {
-    let server = Server::new("recovery_target_xid = 7\nhot_standby = off", "recovery_target_timeline = 'current'\n");
+    let server =
+        ServerFiles::new("recovery_target_xid = 7\nhot_standby = off", "recovery_target_timeline = 'current'\n");
     server.edit(|configuration| recovery::prepare_hold(configuration, &Limits::new()));
     server.tidy(NextStart::HeldPrimary, &Limits::new());
     let values = [lines::TARGET_XID, lines::TARGET_TIMELINE, lines::TARGET_TIME, lines::HOT_STANDBY];
@@ -118,7 +119,7 @@ fn hold_ignores_old_targets_and_a_recovery_of_the_owner_does_not() {
 #[test]
 fn limit_stays_for_as_long_as_a_recovery_needs_it() {
     let needs = |connections| Limits::from([("max_connections".to_owned(), connections)]);
-    let server = Server::new("max_connections = 50", "");
+    let server = ServerFiles::new("max_connections = 50", "");
     server.tidy(NextStart::HeldPrimary, &needs(200));
     assert_eq!(server.value(lines::MAX_CONNECTIONS).as_deref(), Some("+200"));
     assert!(recovery::lowers_limit(&server.edit(|_| {}), &needs(200)));
@@ -137,7 +138,7 @@ fn limit_stays_for_as_long_as_a_recovery_needs_it() {
 #[test]
 fn limit_that_the_owner_sets_back_stays_set_back() {
     let (server, needed) =
-        (Server::new("", "max_connections = '20'\n"), Limits::from([("max_connections".to_owned(), 100)]));
+        (ServerFiles::new("", "max_connections = '20'\n"), Limits::from([("max_connections".to_owned(), 100)]));
     server.tidy(NextStart::Standby, &needed);
     assert_eq!(server.value(lines::MAX_CONNECTIONS).as_deref(), Some("+100"));
     server.write(AUTO_CONF, &server.auto().replace("max_connections = '+100'", "max_connections = '100'"));
@@ -149,7 +150,7 @@ fn limit_that_the_owner_sets_back_stays_set_back() {
 fn what_an_earlier_release_has_left_is_removed_or_named() {
     let left = "work_mem = '9MB'\nprimary_conninfo = ''\nprimary_slot_name = ''\nfailoverd.own_timelines = ''\n\
                 synchronous_standby_names = ''\nfailoverd.suspended_standby_names = ''\nfailoverd.held = 'off'\n";
-    let server = Server::new("work_mem = 5MB", left);
+    let server = ServerFiles::new("work_mem = 5MB", left);
     let doubtful = earlier_release::doubtful_lines(&server.edit(|_| {}), |entry| entry.name == "work_mem");
     server.tidy(NextStart::HeldPrimary, &Limits::new());
     assert_eq!(server.auto(), "work_mem = '9MB'\n");
@@ -157,14 +158,14 @@ fn what_an_earlier_release_has_left_is_removed_or_named() {
 
     let moved = "failoverd.epoch_2 = 'agent'\nsynchronous_standby_names = ''\n";
     for (main, is_named) in [("", false), ("synchronous_standby_names = '*'", true)] {
-        let server = Server::new(main, moved);
+        let server = ServerFiles::new(main, moved);
         server.edit(|configuration| assert_eq!(!earlier_release::examine(configuration).is_empty(), is_named));
         assert_eq!(server.auto() == moved, is_named);
     }
 
     let fenced = "failoverd.suspended_standby_names = 'a'\nsynchronous_standby_names = 'failoverd_fence'\n";
     for main in ["synchronous_standby_names = a", ""] {
-        let server = Server::new(main, fenced);
+        let server = ServerFiles::new(main, fenced);
         server.tidy(NextStart::HeldPrimary, &Limits::new());
         assert_eq!(server.value(NAMES).as_deref(), Some(FENCE_NAME));
         server.lift();
@@ -174,7 +175,7 @@ fn what_an_earlier_release_has_left_is_removed_or_named() {
 
 #[test]
 fn files_are_read_as_the_server_reads_them() {
-    let server = Server::new("include_dir 'conf.d'\r\ninclude_if_exists = 'none.conf'\n#hot_standby = off", "");
+    let server = ServerFiles::new("include_dir 'conf.d'\r\ninclude_if_exists = 'none.conf'\n#hot_standby = off", "");
     fs::create_dir(server.0.path().join("conf.d")).unwrap();
     server.write("conf.d/b.conf", r"Restore_Command='it''s \'#\101' # no 'part'");
     for name in ["a.conf", ".c.conf", "d.conf.bak"] {

@@ -117,13 +117,13 @@ impl Rule {
     }
 }
 
-struct Server {
+struct LoginRules {
     site: Site,
     has_tls: bool,
     rules: Vec<Rule>,
 }
 
-impl Server {
+impl LoginRules {
     fn new(address: Option<IpAddr>, has_tls: bool, rules: Vec<Rule>) -> Self {
         Self { site: Site { address, networks: rules.iter().filter_map(Rule::network).collect() }, has_tls, rules }
     }
@@ -208,8 +208,8 @@ pub(super) async fn objections(
     deadline: Instant,
 ) -> Result<Vec<Objection>, Failure> {
     let (own, other, roles, databases) = tokio::try_join!(
-        Server::fetch(primary, deadline),
-        Server::fetch(standby, deadline),
+        LoginRules::fetch(primary, deadline),
+        LoginRules::fetch(standby, deadline),
         primary.query_all(ROLES, deadline),
         primary.query_column(DATABASES, deadline)
     )?;
@@ -217,8 +217,8 @@ pub(super) async fn objections(
 }
 
 struct Pair {
-    primary: Server,
-    standby: Server,
+    primary: LoginRules,
+    standby: LoginRules,
     roles: Vec<Role>,
     databases: Vec<String>,
 }
@@ -329,7 +329,7 @@ mod tests {
     use super::*;
 
     /// Each rule is `kind database user network method`, and networks have 16 bits.
-    fn server(address: &str, rules: &str) -> Server {
+    fn server(address: &str, rules: &str) -> LoginRules {
         let rule = |line: &str| {
             let [kind, database, user, network, method] = line.split(' ').collect::<Vec<_>>()[..] else {
                 panic!("{line}")
@@ -344,7 +344,7 @@ mod tests {
                 databases: vec![database.into()],
             }
         };
-        Server::new(address.parse().ok(), true, rules.split("; ").map(rule).collect())
+        LoginRules::new(address.parse().ok(), true, rules.split("; ").map(rule).collect())
     }
 
     #[test]

@@ -8,7 +8,7 @@ use redis::{Cmd, cmd};
 use serde_json::Value;
 
 use super::handover::is_newly_linked;
-use super::region::{Region, Server};
+use super::region::{AnsweringServer, Region};
 use super::settings::SentinelPromote;
 use super::view::{View, sentinel_command};
 use crate::redis::actions::promote::{check_dataset, check_serves_alone, test_write, verify_master};
@@ -59,11 +59,11 @@ enum Coordination {
 /// Promotes a replica through Sentinel.
 pub(super) struct Promote(pub(super) SentinelPromote);
 
-struct State {
+struct PromotionState {
     view: View,
     region: Region,
     /// The server that is the master, or is to become it.
-    target: Server,
+    target: AnsweringServer,
     /// True if it is a master, and Sentinel sends clients to it.
     is_promoted: bool,
 }
@@ -93,7 +93,7 @@ async fn send(context: &ActionContext, url: &SecretText, command: &Cmd) -> Actio
 }
 
 /// Returns the reason why no priority can make Sentinel choose `target`, if there is one.
-fn selection_problem(view: &View, target: &Server) -> Option<String> {
+fn selection_problem(view: &View, target: &AnsweringServer) -> Option<String> {
     if view.replica(&target.run_id).is_none() {
         return Some(format!("Sentinel does not list {} as a replica", target.name()));
     }
@@ -117,7 +117,7 @@ async fn raise_epoch(context: &ActionContext, view: &View) -> ActionResult<()> {
 }
 
 /// Lifts the fence on the server that is promoted, and on the replicas that Sentinel may promote after it.
-async fn lift_fences(context: &ActionContext, state: &State) -> ActionResult<()> {
+async fn lift_fences(context: &ActionContext, state: &PromotionState) -> ActionResult<()> {
     for server in &state.region.servers {
         if server.is_master && server.run_id != state.target.run_id {
             continue;
@@ -133,14 +133,14 @@ async fn lift_fences(context: &ActionContext, state: &State) -> ActionResult<()>
 }
 
 /// Returns the target's `min-replicas-to-write`, if the other servers of its region are too few for it.
-async fn unmet_replicas(context: &ActionContext, state: &State) -> Result<Option<u64>, Failure> {
+async fn unmet_replicas(context: &ActionContext, state: &PromotionState) -> Result<Option<u64>, Failure> {
     let deadline = call_deadline(context, READ_TIMEOUT);
     let mut connection = connect(&state.target.url, deadline).await?;
     min_replicas::unmet(&mut connection, state.region.servers.len() - 1, deadline).await
 }
 
 /// Lets the target take writes without the other region. Returns a note for the evidence.
-async fn suspend_min_replicas(context: &ActionContext, state: &State) -> ActionResult<String> {
+async fn suspend_min_replicas(context: &ActionContext, state: &PromotionState) -> ActionResult<String> {
     let Some(required) = unmet_replicas(context, state).await? else { return Ok(String::new()) };
     let deadline = call_deadline(context, WRITE_TIMEOUT);
     let mut connection = connect(&state.target.url, deadline).await?;
@@ -159,7 +159,7 @@ async fn store_epoch(context: &ActionContext, url: &SecretText) -> ActionResult<
 /// transaction, under an account of their own, and do not report a refusal.
 /// <https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/#redis-access-control-list-authentication>
 async fn refusal_of_sentinels(
-    target: &Server,
+    target: &AnsweringServer,
     commands: &[&str],
     deadline: Instant,
 ) -> Result<Option<String>, Failure> {
@@ -181,7 +181,7 @@ async fn refusal_of_sentinels(
 }
 
 impl Promote {
-    async fn fetch(&self, context: &ActionContext) -> Result<State, Failure> {
+    async fn fetch(&self, context: &ActionContext) -> Result<PromotionState, Failure> {
         let deadline = call_deadline(context, READ_TIMEOUT);
         let (view, region) = tokio::try_join!(
             View::fetch_newest(&self.0.sentinels, &self.0.master, deadline),
@@ -189,11 +189,11 @@ impl Promote {
         )?;
         let promoted = region.servers.iter().find(|server| server.is_master && view.announces(&server.run_id));
         let (is_promoted, target) = (promoted.is_some(), promoted.unwrap_or(&region.foremost).clone());
-        Ok(State { view, region, target, is_promoted })
+        Ok(PromotionState { view, region, target, is_promoted })
     }
 
     /// Checks that the target may be promoted, and returns true if it is fenced.
-    async fn check_target(context: &ActionContext, target: &Server) -> ActionResult<bool> {
+    async fn check_target(context: &ActionContext, target: &AnsweringServer) -> ActionResult<bool> {
         let deadline = call_deadline(context, READ_TIMEOUT);
         let mut connection = connect(&target.url, deadline).await?;
         if !target.is_master {
@@ -209,7 +209,7 @@ impl Promote {
 
     /// True if the old master can hand over by itself, which spares it a full copy. That takes the other sentinels' votes.
     /// <https://valkey.io/topics/sentinel/>
-    async fn can_coordinate(&self, context: &ActionContext, view: &View, target: &Server) -> bool {
+    async fn can_coordinate(&self, context: &ActionContext, view: &View, target: &AnsweringServer) -> bool {
         let is_master_up = !view.master.has_flag("s_down") && !view.master.has_flag("disconnected");
         let deadline = call_deadline(context, READ_TIMEOUT);
         // Only the first attempt tries it. The journal counts them, so a refusal is remembered across a restart too.
@@ -255,7 +255,7 @@ impl Promote {
         &self,
         context: &ActionContext,
         view: &View,
-        target: &Server,
+        target: &AnsweringServer,
         overrides: &mut Overrides,
     ) -> ActionResult<Option<String>> {
         if view.is_failing_over() {
@@ -305,7 +305,12 @@ impl Promote {
     }
 
     /// Requests the failover, and waits until the sentinel has promoted a replica or given up.
-    async fn fail_over(&self, context: &ActionContext, state: &State, overrides: &mut Overrides) -> ActionResult<()> {
+    async fn fail_over(
+        &self,
+        context: &ActionContext,
+        state: &PromotionState,
+        overrides: &mut Overrides,
+    ) -> ActionResult<()> {
         // Leave time to restore the settings.
         let give_up = Instant::now() + ATTEMPT_TIMEOUT.min(context.remaining() / 2);
         let (mut view, mut is_requested) = (state.view.clone(), false);
@@ -347,7 +352,12 @@ impl Promote {
     }
 
     /// Writes the former values back, unless the owner has set others meanwhile.
-    async fn restore(&self, context: &ActionContext, state: &State, overrides: &mut Overrides) -> ActionResult<()> {
+    async fn restore(
+        &self,
+        context: &ActionContext,
+        state: &PromotionState,
+        overrides: &mut Overrides,
+    ) -> ActionResult<()> {
         self.restore_failover_timeout(context, &state.view, overrides).await?;
         if let Some(DownAfter { former_ms, ours_ms }) = overrides.down_after {
             let view = View::fetch(&state.view.url, &self.0.master, call_deadline(context, READ_TIMEOUT)).await?;
@@ -373,7 +383,7 @@ impl TryAction for Promote {
 
     async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let (name, deadline) = ("Redis replica under Sentinel", call_deadline(&context.context, READ_TIMEOUT));
-        let State { view, target, is_promoted, .. } =
+        let PromotionState { view, target, is_promoted, .. } =
             self.fetch(&context.context).await.map_err(|failure| finding_from_failure(name, failure))?;
         if is_promoted {
             return Err(Finding::not_ready(name, Aspect::Matches, "Sentinel has promoted it already"));
@@ -409,7 +419,7 @@ impl TryAction for Promote {
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let state = self.fetch(context).await?;
-        let State { view, target, .. } = &state;
+        let PromotionState { view, target, .. } = &state;
         let is_fenced = Self::check_target(context, target).await?;
         let evidence = format!("Sentinel names {}:{} as the master", view.announced.0, view.announced.1);
         Ok(if state.is_promoted && !is_fenced && unmet_replicas(context, &state).await?.is_none() {
@@ -446,7 +456,7 @@ impl TryAction for Promote {
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        let State { view, region, target, is_promoted } = self.fetch(context).await?;
+        let PromotionState { view, region, target, is_promoted } = self.fetch(context).await?;
         if is_promoted {
             return verify_master(context, &target.url).await;
         }

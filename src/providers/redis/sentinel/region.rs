@@ -23,7 +23,7 @@ pub(super) fn member_deadline(urls: &[SecretText], deadline: Instant) -> Instant
 
 /// A server that has responded.
 #[derive(Clone, Debug)]
-pub(super) struct Server {
+pub(super) struct AnsweringServer {
     pub(super) url: SecretText,
     pub(super) run_id: String,
     pub(super) is_master: bool,
@@ -34,7 +34,7 @@ pub(super) struct Server {
     pub(super) priority: Option<u64>,
 }
 
-impl Server {
+impl AnsweringServer {
     async fn fetch(url: &SecretText, deadline: Instant) -> Result<Self, Failure> {
         let mut connection = connect(url, deadline).await?;
         let info: String = query(&mut connection, &cmd("INFO"), deadline).await?;
@@ -59,9 +59,9 @@ impl Server {
 /// The servers of one region.
 pub(super) struct Region {
     /// The server that is furthest ahead, preferring one that replicates.
-    pub(super) foremost: Server,
+    pub(super) foremost: AnsweringServer,
     /// All that have responded, masters first.
-    pub(super) servers: Vec<Server>,
+    pub(super) servers: Vec<AnsweringServer>,
     /// The failure of a server that has not.
     pub(super) failure: Option<Failure>,
 }
@@ -71,7 +71,7 @@ impl Region {
     pub(super) async fn fetch(urls: &[SecretText], deadline: Instant) -> Result<Self, Failure> {
         let (deadline, mut reads) = (member_deadline(urls, deadline), Vec::new());
         for url in urls {
-            reads.push(Server::fetch(url, deadline));
+            reads.push(AnsweringServer::fetch(url, deadline));
         }
         let results = join_all(reads).await;
         let (mut servers, mut failure) = (Vec::new(), None);
@@ -89,7 +89,7 @@ impl Region {
     }
 
     /// Returns the master. Of two, it is the one that is further ahead.
-    pub(super) fn master(&self) -> Option<&Server> {
+    pub(super) fn master(&self) -> Option<&AnsweringServer> {
         self.servers.iter().filter(|server| server.is_master).max_by_key(|server| server.offset)
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::region::{Region, Server};
+use super::region::{AnsweringServer, Region};
 use super::settings::SentinelRejoin;
 use super::view::View;
 use crate::redis::reprotect::rejoin;
@@ -35,7 +35,7 @@ impl Rejoin {
 
     /// Returns each server that responds with its action, masters first. Fails unless Sentinel agrees that the master
     /// is in `source`, since it would otherwise undo the change.
-    async fn members(&self, context: &ActionContext) -> Result<Vec<(Server, rejoin::Rejoin)>, Failure> {
+    async fn members(&self, context: &ActionContext) -> Result<Vec<(AnsweringServer, rejoin::Rejoin)>, Failure> {
         let (params, deadline) = (&self.params, call_deadline(context, READ_TIMEOUT));
         let (view, source, region) = tokio::try_join!(
             View::fetch_newest(&params.sentinels, &params.master, deadline),
@@ -47,7 +47,7 @@ impl Rejoin {
             let (host, port) = &view.announced;
             return Err(Failure::retryable(format!("Sentinel names {host}:{port}, which is no master in `source`")));
         };
-        let member = |server: Server| {
+        let member = |server: AnsweringServer| {
             let action = self.for_server(&server.url, &master.url, Some(view.announced.clone()));
             (server, action)
         };

@@ -89,9 +89,9 @@ impl Stat {
 ///
 /// If changed files cannot be used (a certificate is written, its key not yet), the previous value stays in use and
 /// each use tries again.
-pub(crate) struct Watched<T>(Mutex<Option<Entry<T>>>);
+pub(crate) struct Watched<T>(Mutex<Option<LoadedFiles<T>>>);
 
-struct Entry<T> {
+struct LoadedFiles<T> {
     files: Fingerprint,
     value: T,
     /// True once a failed rebuild has been logged.
@@ -128,7 +128,7 @@ impl<T: Clone> Watched<T> {
     pub(crate) fn update<E: Display>(&self, built: Result<(Fingerprint, T), E>) -> Result<T, E> {
         let mut entry = lock(&self.0);
         match (built, entry.as_mut()) {
-            (Ok((files, value)), _) => Ok(entry.insert(Entry { files, value, warned: false }).value.clone()),
+            (Ok((files, value)), _) => Ok(entry.insert(LoadedFiles { files, value, warned: false }).value.clone()),
             (Err(error), None) => Err(error),
             (Err(error), Some(previous)) => {
                 if !std::mem::replace(&mut previous.warned, true) {

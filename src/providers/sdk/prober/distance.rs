@@ -27,9 +27,9 @@ tokio::task_local! {
 
 /// The time that the answers to one task have given back.
 #[derive(Clone)]
-pub(crate) struct Allowance(Arc<Mutex<State>>);
+pub(crate) struct Allowance(Arc<Mutex<AllowanceState>>);
 
-struct State {
+struct AllowanceState {
     last_answer: Instant,
     total: Duration,
     /// The time for the answers of a slow API, which are awaited side by side.
@@ -39,7 +39,7 @@ struct State {
 
 impl Allowance {
     pub(crate) fn start() -> Self {
-        let state = State {
+        let state = AllowanceState {
             last_answer: Instant::now(),
             total: Duration::ZERO,
             for_slow_api: Duration::ZERO,

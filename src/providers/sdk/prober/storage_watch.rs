@@ -16,9 +16,9 @@ pub(crate) struct WriteCounts {
     pub(crate) refused: u64,
 }
 
-pub(crate) struct StorageWatch(Mutex<State>);
+pub(crate) struct StorageWatch(Mutex<StorageState>);
 
-struct State {
+struct StorageState {
     checked_at: Instant,
     counts: Option<WriteCounts>,
     full_since: Option<Instant>,
@@ -26,7 +26,7 @@ struct State {
 
 impl StorageWatch {
     pub(crate) fn new() -> Self {
-        Self(Mutex::new(State { checked_at: Instant::now(), counts: None, full_since: None }))
+        Self(Mutex::new(StorageState { checked_at: Instant::now(), counts: None, full_since: None }))
     }
 
     /// True if it is time for the next check. Only a primary that is meant to take writes gets one.

@@ -19,10 +19,10 @@ const MAX_PER_SERVER: usize = 8;
 /// The values of all runs, oldest first. A run has at most one of each type for each server.
 #[derive(Debug, Default)]
 #[doc(hidden)]
-pub struct Kept(Mutex<Vec<Entry>>);
+pub struct Kept(Mutex<Vec<KeptEntry>>);
 
 #[derive(Debug)]
-struct Entry {
+struct KeptEntry {
     run: RunId,
     server: SecretText,
     since: Instant,
@@ -48,7 +48,7 @@ impl Kept {
         let mut entries = lock(&self.0);
         if entries.iter().filter(|entry| entry.server == *server).count() < MAX_PER_SERVER {
             let (run, server) = (run.clone(), server.clone());
-            entries.push(Entry { run, server, since: Instant::now(), value: Box::new(value) });
+            entries.push(KeptEntry { run, server, since: Instant::now(), value: Box::new(value) });
         }
     }
 }

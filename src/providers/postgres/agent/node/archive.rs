@@ -8,7 +8,7 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use super::server::{QUERY_TIMEOUT, Server};
+use super::server::{LocalServer, QUERY_TIMEOUT};
 use super::source::Source;
 use super::state::{Backlog, StateFile};
 use super::{peers, stranded};
@@ -39,13 +39,13 @@ const UPLOAD_TIME: Duration = Duration::from_mins(10);
 
 /// What the monitor does for the archive.
 pub(super) struct Handover<'a> {
-    server: &'a Server,
+    server: &'a LocalServer,
     state: &'a StateFile,
     checked_at: Option<Instant>,
 }
 
 impl<'a> Handover<'a> {
-    pub(super) fn new(server: &'a Server, state: &'a StateFile) -> Self {
+    pub(super) fn new(server: &'a LocalServer, state: &'a StateFile) -> Self {
         Self { server, state, checked_at: None }
     }
 
@@ -137,7 +137,7 @@ async fn wake_archiver(session: &Session) -> Result<(), Failure> {
 }
 
 /// Returns the segments that exist and have this archive status, oldest first.
-fn segments(server: &Server, status: &str) -> Vec<String> {
+fn segments(server: &LocalServer, status: &str) -> Vec<String> {
     let segment = |entry: fs::DirEntry| {
         let file = entry.file_name().into_string().ok()?;
         let name = file.strip_suffix(status)?.strip_suffix('.')?;
@@ -151,14 +151,14 @@ fn segments(server: &Server, status: &str) -> Vec<String> {
 }
 
 /// Changes the archive status of a segment. Returns false if it had another.
-fn mark(server: &Server, name: &str, from: &str, to: &str) -> bool {
+fn mark(server: &LocalServer, name: &str, from: &str, to: &str) -> bool {
     let path = |status| server.file(&format!("pg_wal/archive_status/{name}.{status}"));
     fs::rename(path(from), path(to)).is_ok()
 }
 
 /// Uploads the segments before `end` that a stopped former primary has not archived, and that its successor does not
 /// have. Keeps those that it cannot upload, and then returns a sentence for the owner.
-pub(super) async fn upload_rest(server: &Server, end: &str, successor: &Source) -> Option<String> {
+pub(super) async fn upload_rest(server: &LocalServer, end: &str, successor: &Source) -> Option<String> {
     let mut rest = segments(server, "ready");
     rest.retain(|name| name[8..] < *end && !successor.segments.contains(name));
     rest.first()?;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use rustix::fs::{Access, access};
 
-use super::server::{QUERY_TIMEOUT, Server};
+use super::server::{LocalServer, QUERY_TIMEOUT};
 use super::state::Slot;
 use super::{slots, stranded, synchronous};
 use crate::postgres::agent::protocol::Checks;
@@ -17,7 +17,7 @@ use crate::sdk::config::SecretText;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(super) async fn run(server: &Server) -> Checks {
+pub(super) async fn run(server: &LocalServer) -> Checks {
     let sql = "SELECT string_agg(slot_name, ' ') FROM pg_replication_slots s WHERE to_jsonb(s) ->> 'failover' = 'true'";
     let names = server.query(sql, QUERY_TIMEOUT).await.ok().flatten().unwrap_or_default();
     let failover_slots: Vec<Slot> = names.split_whitespace().map(|name| Slot::Logical(name.to_owned())).collect();
@@ -48,7 +48,7 @@ pub(super) async fn run(server: &Server) -> Checks {
 }
 
 /// Fails if the server could not become a standby of this peer. Returns those of `slots` that the peer lacks.
-async fn check_peer(server: &Server, url: &SecretText, slots: &[Slot]) -> Result<Vec<String>, Failure> {
+async fn check_peer(server: &LocalServer, url: &SecretText, slots: &[Slot]) -> Result<Vec<String>, Failure> {
     if let Some(parent) = server.data_dir.path().parent()
         && access(parent, Access::WRITE_OK).is_err()
     {
@@ -74,7 +74,7 @@ async fn check_peer(server: &Server, url: &SecretText, slots: &[Slot]) -> Result
 }
 
 /// Opens a replication connection as the standby would: with libpq, and as the server's user.
-pub(super) async fn try_replication(server: &Server, url: &SecretText, timeout: Duration) -> Result<(), Failure> {
+pub(super) async fn try_replication(server: &LocalServer, url: &SecretText, timeout: Duration) -> Result<(), Failure> {
     let (target, path) = (Target::read(url)?, server.settings.bin_directory.join("psql"));
     if !path.exists() {
         return Ok(());

@@ -11,7 +11,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use super::own_lines;
-use super::server::Server;
+use super::server::LocalServer;
 use super::state::StateFile;
 use crate::postgres::configuration::files::Sources;
 use crate::postgres::configuration::standby_names::{self, FENCE_NAME};
@@ -61,7 +61,7 @@ impl CleanRestart {
         });
     }
 
-    pub(super) async fn watch(&self, server: &Server, state: &StateFile) {
+    pub(super) async fn watch(&self, server: &LocalServer, state: &StateFile) {
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
             self.check(server, state);
@@ -69,7 +69,7 @@ impl CleanRestart {
     }
 
     /// Prepares the next start at each stop that the agent has not begun itself, and after each edit during that stop.
-    pub(super) fn check(&self, server: &Server, state: &StateFile) {
+    pub(super) fn check(&self, server: &LocalServer, state: &StateFile) {
         let mut stop = lock(&self.stop);
         if server.is_running() && !is_stopping(server) {
             *stop = None;
@@ -100,12 +100,12 @@ impl CleanRestart {
 }
 
 /// True if the postmaster has been asked to stop.
-pub(super) fn is_stopping(server: &Server) -> bool {
+pub(super) fn is_stopping(server: &LocalServer) -> bool {
     server.status().as_deref() == Some("stopping")
 }
 
 fn prepare_start(
-    server: &Server,
+    server: &LocalServer,
     state: &StateFile,
     can_be_held: Option<&Primary>,
     was_primary: bool,
@@ -125,7 +125,7 @@ fn prepare_start(
 }
 
 /// The signal goes last, so that the server is guarded by one or the other at any moment.
-fn replace_guard(server: &Server, state: &StateFile, primary: &Primary) -> Result<(), Failure> {
+fn replace_guard(server: &LocalServer, state: &StateFile, primary: &Primary) -> Result<(), Failure> {
     state.update(|state| {
         state.is_held_by_settings = true;
         // The fence has room for one value, which is the empty one now.

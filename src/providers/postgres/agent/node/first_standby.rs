@@ -9,10 +9,10 @@ use std::path::Path;
 use std::time::Instant;
 
 use super::first_rules::copy_rules;
-use super::server::Server;
+use super::server::LocalServer;
 use crate::postgres::client::owner::Owner;
 use crate::postgres::client::{Session, connect};
-use crate::postgres::configuration::Entry;
+use crate::postgres::configuration::SettingLine;
 use crate::postgres::configuration::files::{format_line, parse_line, split_lines};
 use crate::postgres::replication::description::lasting_harms;
 use crate::sdk::action::phases::READ_TIMEOUT;
@@ -58,28 +58,28 @@ const SCHEDULERS: [&str; 2] = ["pg_cron", "pg_partman_bgw"];
 /// The file beside `postgresql.conf` that holds the copied settings. Only its owner can read it: they may be secrets.
 const INHERITED_FILE: &str = "failoverd-inherited.conf";
 
-pub(super) fn is_from_initdb(setting: &Entry, main_file: &Path) -> bool {
+pub(super) fn is_from_initdb(setting: &SettingLine, main_file: &Path) -> bool {
     setting.file == main_file
         && (FACTORY_VALUES.contains(&(setting.name.as_str(), setting.value.as_str()))
             || FROM_ENVIRONMENT.iter().any(|start| setting.name.starts_with(start)))
 }
 
-fn is_of_machine(setting: &Entry) -> bool {
+fn is_of_machine(setting: &SettingLine) -> bool {
     let name = setting.name.as_str();
     name == "port" || (name != "search_path" && OF_MACHINE.iter().any(|part| name.contains(part)))
 }
 
 /// True for a setting that a first standby gets from its primary, if the machine can take it.
-pub(super) fn may_be_copied(setting: &Entry) -> bool {
+pub(super) fn may_be_copied(setting: &SettingLine) -> bool {
     !is_of_machine(setting) && !FOR_OWNER.iter().any(|part| setting.name.contains(part))
 }
 
-fn sizes_memory(setting: &Entry) -> bool {
+fn sizes_memory(setting: &SettingLine) -> bool {
     ["_buffers", "_mem", "_cache_size"].iter().any(|end| setting.name.ends_with(end))
 }
 
 /// True unless it loads a scheduler, or a library that is not in `directory`.
-fn can_load(setting: &Entry, directory: &Path) -> bool {
+fn can_load(setting: &SettingLine, directory: &Path) -> bool {
     let is_usable = |library: &str| {
         let name = library.trim_start_matches("$libdir/").trim_end_matches(".so");
         !SCHEDULERS.contains(&name) && directory.join(format!("{name}.so")).exists()
@@ -89,7 +89,7 @@ fn can_load(setting: &Entry, directory: &Path) -> bool {
 }
 
 /// Copies what it can, and returns what the owner should know. A standby without these settings is better than none.
-pub(super) async fn inherit(server: &Server, primary: &SecretText) -> Vec<String> {
+pub(super) async fn inherit(server: &LocalServer, primary: &SecretText) -> Vec<String> {
     let deadline = Instant::now() + READ_TIMEOUT;
     let sessions = tokio::try_join!(connect(primary, None, deadline), connect(&server.settings.url, None, deadline));
     let (primary, own) = match sessions {
@@ -106,10 +106,10 @@ pub(super) async fn inherit(server: &Server, primary: &SecretText) -> Vec<String
     [settings, rules, harms].concat()
 }
 
-async fn copy_settings(server: &Server, primary: &Session, own: &Session) -> Result<Vec<String>, Failure> {
+async fn copy_settings(server: &LocalServer, primary: &Session, own: &Session) -> Result<Vec<String>, Failure> {
     let deadline = Instant::now() + READ_TIMEOUT;
-    let wanted: Vec<Entry> = primary.query_all(FILE_SETTINGS, deadline).await?;
-    let existing: Vec<Entry> = own.query_all(FILE_SETTINGS, deadline).await?;
+    let wanted: Vec<SettingLine> = primary.query_all(FILE_SETTINGS, deadline).await?;
+    let existing: Vec<SettingLine> = own.query_all(FILE_SETTINGS, deadline).await?;
     let libraries = own.query_value("SELECT setting FROM pg_config WHERE name = 'PKGLIBDIR'", deadline).await?;
     let buffers =
         primary.query_count("SELECT pg_size_bytes(current_setting('shared_buffers'))::text", deadline).await?;
@@ -160,7 +160,7 @@ const ISOLATION: &str = "default_transaction_isolation";
 
 /// A setting of the primary for this server.
 struct Copied<'a> {
-    setting: &'a Entry,
+    setting: &'a SettingLine,
     /// The number of the line of `postgresql.conf` in which `initdb` has set it.
     line_of_initdb: Option<usize>,
 }
@@ -195,7 +195,7 @@ fn write_settings(main_file: &Path, copied: &[Copied<'_>], owner: Owner) -> io::
 }
 
 /// Returns a problem if `postgresql.conf` has lost the line that includes the copied settings, as to a template.
-pub(super) fn check_inclusion(server: &Server) -> Option<String> {
+pub(super) fn check_inclusion(server: &LocalServer) -> Option<String> {
     let main_file = server.files().main_file();
     let inherited = main_file.with_file_name(INHERITED_FILE);
     let has_settings = fs::read_to_string(&inherited).ok()?.lines().any(|line| parse_line(line).is_some());

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use super::lineage::WalEnd;
 use super::peers::{Peers, Role};
-use super::server::{QUERY_TIMEOUT, Server};
+use super::server::{LocalServer, QUERY_TIMEOUT};
 use crate::postgres::client::Session;
 use crate::sdk::clients::Failure;
 
@@ -33,7 +33,7 @@ pub(super) struct Isolation {
 impl Isolation {
     /// Records whether a writable primary, whose daemon is away, also lacks the answer of a peer. Returns true if that
     /// is new.
-    pub(super) async fn track(&mut self, server: &Server, session: &Session) -> Result<bool, Failure> {
+    pub(super) async fn track(&mut self, server: &LocalServer, session: &Session) -> Result<bool, Failure> {
         if self.polled_at.is_some_and(|at| at.elapsed() < POLL_INTERVAL) {
             return Ok(false);
         }

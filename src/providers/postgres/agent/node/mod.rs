@@ -35,7 +35,7 @@ use std::time::{Duration, Instant};
 
 use self::clean_restart::CleanRestart;
 use self::monitor::Monitor;
-use self::server::{Fenced, QUERY_TIMEOUT, Server};
+use self::server::{Fenced, LocalServer, QUERY_TIMEOUT};
 use self::state::{DaemonMode, StateFile};
 use self::synchronous::Release;
 use super::protocol::{Checks, FenceState, MAX_RESTART_WAIT, Operation, Rejection, Response, ServerState, Status};
@@ -52,7 +52,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A PostgreSQL server under an agent's control.
 pub struct Node {
-    server: Server,
+    server: LocalServer,
     state: StateFile,
     /// Held for each change to the server, including a whole job.
     changes: Arc<tokio::sync::Mutex<()>>,
@@ -70,7 +70,7 @@ impl Node {
     pub fn open(settings: AgentSettings) -> Result<Arc<Self>, StateError> {
         let state = StateFile::open(&settings.data_directory)?;
         let last_heartbeat = Mutex::new(Instant::now());
-        let server = Server::new(settings, state.get().limits);
+        let server = LocalServer::new(settings, state.get().limits);
         server.release_wal();
         own_lines::examine(&server, &state);
         Ok(Arc::new(Self {

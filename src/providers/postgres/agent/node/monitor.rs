@@ -11,8 +11,8 @@ use super::lineage::check_not_behind;
 use super::own_lines::{self, OwnLines};
 use super::peers::{Peers, Role};
 use super::role_settings::RoleSettings;
-use super::server::{QUERY_TIMEOUT, Server, action_context, to_failure};
-use super::state::{DaemonMode, State, StateFile};
+use super::server::{LocalServer, QUERY_TIMEOUT, action_context, to_failure};
+use super::state::{AgentState, DaemonMode, StateFile};
 use super::synchronous::{self, Release};
 use super::{stored_address, synchronized_slots};
 use crate::postgres::agent::protocol::{FenceState, ServerState};
@@ -33,7 +33,7 @@ const LEARN_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Checks the local server periodically.
 pub(super) struct Monitor<'a> {
-    server: &'a Server,
+    server: &'a LocalServer,
     state: &'a StateFile,
     last_heartbeat: &'a Mutex<Instant>,
     session: Option<Session>,
@@ -62,7 +62,7 @@ pub(super) struct Monitor<'a> {
 
 impl<'a> Monitor<'a> {
     pub(super) fn new(
-        server: &'a Server,
+        server: &'a LocalServer,
         state: &'a StateFile,
         last_heartbeat: &'a Mutex<Instant>,
         release: Release<'a>,
@@ -227,7 +227,7 @@ impl<'a> Monitor<'a> {
 
     async fn check_primary(&mut self, session: &Session) -> Result<(), Failure> {
         // The server was promoted, or a person has lifted the fence.
-        self.state.update(State::reset_for_primary);
+        self.state.update(AgentState::reset_for_primary);
         let settled = self.settings.lead(session).await;
         let armed = self.arm(session).await.and(self.archive.lead(session).await).and(settled);
         if self.may_go_on_alone() && self.isolation.track(self.server, session).await? {
@@ -320,7 +320,7 @@ impl<'a> Monitor<'a> {
     /// Lets a former primary take writes again if every peer confirms that none has taken over or has more WAL, or if
     /// it took them without that confirmation until a moment ago.
     async fn resume_if_confirmed(&mut self, session: &Session, observed: &ServerState) -> Result<(), Failure> {
-        let State { fence, is_held_by_settings, .. } = self.state.get();
+        let AgentState { fence, is_held_by_settings, .. } = self.state.get();
         if !matches!(fence, None | Some(FenceState::SelfImposed)) {
             return Ok(());
         }

@@ -6,13 +6,13 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use serde::Deserialize;
 
 use super::first_standby;
-use super::server::{QUERY_TIMEOUT, Server, action_context, to_failure};
+use super::server::{LocalServer, QUERY_TIMEOUT, action_context, to_failure};
 use super::state::StateFile;
 use crate::postgres::agent::protocol::ServerState;
 use crate::postgres::client::Session;
 use crate::postgres::configuration::recovery::{self, LIMITS, Limits, NEEDED};
 use crate::postgres::configuration::upkeep::{self, NextStart};
-use crate::postgres::configuration::{AUTO_CONF, Configuration, Entry, alter_system, earlier_release, lines};
+use crate::postgres::configuration::{AUTO_CONF, Configuration, SettingLine, alter_system, earlier_release, lines};
 use crate::sdk::action::phases::READ_TIMEOUT;
 use crate::sdk::failure::Failure;
 
@@ -37,7 +37,7 @@ struct LoadedSetting {
 }
 
 pub(super) struct OwnLines<'a> {
-    server: &'a Server,
+    server: &'a LocalServer,
     state: &'a StateFile,
     checked_at: Option<Instant>,
     /// The postmaster of the primary whose loaded settings are known.
@@ -47,7 +47,7 @@ pub(super) struct OwnLines<'a> {
 }
 
 impl<'a> OwnLines<'a> {
-    pub(super) fn new(server: &'a Server, state: &'a StateFile) -> Self {
+    pub(super) fn new(server: &'a LocalServer, state: &'a StateFile) -> Self {
         Self { server, state, checked_at: None, known_primary: None, has_loaded_obstacle: false }
     }
 
@@ -134,13 +134,13 @@ fn reloaded_values(configuration: &Configuration) -> Vec<String> {
 }
 
 /// Records the limits of the server that writes the WAL.
-pub(super) fn record_limits(server: &Server, state: &StateFile, limits: Limits) {
+pub(super) fn record_limits(server: &LocalServer, state: &StateFile, limits: Limits) {
     server.set_limits(limits.clone());
     state.update(|state| state.limits = limits);
 }
 
 /// Has a standby record the limits of its primary.
-pub(super) async fn learn_limits(server: &Server, state: &StateFile, primary: &Session) -> Result<(), Failure> {
+pub(super) async fn learn_limits(server: &LocalServer, state: &StateFile, primary: &Session) -> Result<(), Failure> {
     record_limits(server, state, recovery::fetch_limits(primary, Instant::now() + QUERY_TIMEOUT).await?);
     Ok(())
 }
@@ -149,7 +149,7 @@ pub(super) async fn learn_limits(server: &Server, state: &StateFile, primary: &S
 ///
 /// `is_primary` is true only for a server that runs as a primary, or did so a moment ago. On any other, a recovery target
 /// may be part of a restore that its owner is preparing.
-pub(super) fn tidy(server: &Server, state: &StateFile, configuration: &mut Configuration, is_primary: bool) {
+pub(super) fn tidy(server: &LocalServer, state: &StateFile, configuration: &mut Configuration, is_primary: bool) {
     let next_start = if server.is_being_restored() {
         NextStart::OwnersRecovery
     } else if server.is_guarded() {
@@ -179,7 +179,7 @@ pub(super) fn tidy(server: &Server, state: &StateFile, configuration: &mut Confi
 }
 
 /// Looks once for what an earlier release has left.
-pub(super) fn examine(server: &Server, state: &StateFile) {
+pub(super) fn examine(server: &LocalServer, state: &StateFile) {
     if state.get().has_examined_lines {
         return;
     }
@@ -217,12 +217,12 @@ async fn has_unloaded_edits(session: &Session, deadline: Instant) -> Result<bool
 }
 
 /// Describes each line of the owner's that one of an earlier release may keep from taking effect.
-pub(super) fn hidden_by_earlier_release(server: &Server, state: &StateFile) -> Vec<String> {
+pub(super) fn hidden_by_earlier_release(server: &LocalServer, state: &StateFile) -> Vec<String> {
     let (doubtful, files) = (state.get().doubtful_lines, server.files());
     let Some((configuration, _)) = files.read().ok().filter(|_| !doubtful.is_empty()) else { return Vec::new() };
     let hidden = earlier_release::hidden_by(&configuration, &doubtful).into_iter();
     let hidden = hidden.filter(|entry| !first_standby::is_from_initdb(entry, &files.main_file()));
-    let describe = |entry: &Entry| {
+    let describe = |entry: &SettingLine| {
         format!(
             "postgresql.auto.conf hides {0} of {1}, and an earlier release may have written that: run ALTER SYSTEM \
              RESET {0}, or delete the hidden line",

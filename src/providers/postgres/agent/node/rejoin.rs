@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use super::server::{QUERY_TIMEOUT, Server, action_context, to_failure};
+use super::server::{LocalServer, QUERY_TIMEOUT, action_context, to_failure};
 use super::source::Source;
 use super::state::StateFile;
 use super::stranded::{self, Surplus};
@@ -65,7 +65,7 @@ enum Identity {
 }
 
 struct Rejoin<'a> {
-    server: &'a Server,
+    server: &'a LocalServer,
     state: &'a StateFile,
     url: &'a SecretText,
     discard: bool,
@@ -75,7 +75,7 @@ struct Rejoin<'a> {
 }
 
 /// Runs the job that `state` has begun, and stores its result there.
-pub(super) async fn run(server: &Server, state: &StateFile, url: &SecretText, discard: bool) {
+pub(super) async fn run(server: &LocalServer, state: &StateFile, url: &SecretText, discard: bool) {
     let context = action_context(state.get().epoch, JOB_TIMEOUT);
     let result = Rejoin { server, state, url, discard, context, notes: Mutex::default() }.run().await;
     let ended = match result {

@@ -11,7 +11,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::archive::fill_in;
 use super::overrides::Setting;
-use super::server::Server;
+use super::server::LocalServer;
 use crate::postgres::client::Session;
 use crate::postgres::configuration::lines::{self, Line};
 use crate::sdk::failure::Failure;
@@ -33,7 +33,7 @@ pub(super) struct ArchiveTest {
 
 impl ArchiveTest {
     /// Starts or evaluates a test, without waiting for it.
-    pub(super) async fn advance(&mut self, server: &Server, session: &Session) -> Result<(), Failure> {
+    pub(super) async fn advance(&mut self, server: &LocalServer, session: &Session) -> Result<(), Failure> {
         let setting = Setting::fetch(session, SETTING).await?;
         let Some(setting) = setting.filter(|setting| !setting.owners_value().is_empty()) else { return Ok(()) };
         let is_silent = match &mut self.running {
@@ -62,7 +62,7 @@ impl ArchiveTest {
 }
 
 /// Runs the command as the server does when it looks for a newer timeline. The result is true if it ends in time.
-fn request_missing_file(server: &Server, command: &str) -> Result<AbortOnDropHandle<bool>, Failure> {
+fn request_missing_file(server: &LocalServer, command: &str) -> Result<AbortOnDropHandle<bool>, Failure> {
     // `%r` is the oldest segment that the archive must keep.
     let command = fill_in(command, "7FFFFFFF.history", "pg_wal/failoverd_archive_test").replace("%r", &"0".repeat(24));
     let program = server.owners_command(format!("{command}\nrm -f pg_wal/failoverd_archive_test"))?;

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::overrides::Setting;
 use super::restore_command::{self, ArchiveTest};
-use super::server::Server;
+use super::server::LocalServer;
 use super::state::{DaemonMode, StateFile};
 use super::{synchronized_slots, wal_retention};
 use crate::postgres::client::Session;
@@ -15,14 +15,14 @@ use crate::sdk::failure::Failure;
 const INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) struct RoleSettings<'a> {
-    server: &'a Server,
+    server: &'a LocalServer,
     state: &'a StateFile,
     archive: ArchiveTest,
     checked_at: Option<Instant>,
 }
 
 impl<'a> RoleSettings<'a> {
-    pub(super) fn new(server: &'a Server, state: &'a StateFile) -> Self {
+    pub(super) fn new(server: &'a LocalServer, state: &'a StateFile) -> Self {
         Self { server, state, archive: ArchiveTest::default(), checked_at: None }
     }
 

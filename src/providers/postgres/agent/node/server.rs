@@ -80,7 +80,7 @@ pub(super) enum Fenced {
 }
 
 /// The local server.
-pub(super) struct Server {
+pub(super) struct LocalServer {
     pub(super) settings: AgentSettings,
     pub(super) data_dir: DataDir,
     supervisor: Supervisor,
@@ -90,7 +90,7 @@ pub(super) struct Server {
     editing: Mutex<()>,
 }
 
-impl Server {
+impl LocalServer {
     pub(super) fn new(settings: AgentSettings, limits: Limits) -> Self {
         let supervisor = Supervisor::new(settings.config_directory.as_deref());
         let data_dir = DataDir::new(&settings.data_directory);

@@ -5,7 +5,7 @@
 use std::fs;
 use std::time::Instant;
 
-use super::server::Server;
+use super::server::LocalServer;
 use super::state::Slot;
 use crate::postgres::client::connect;
 use crate::postgres::configuration::lines;
@@ -18,7 +18,7 @@ use crate::sdk::config::SecretText;
 const DATABASE_OID: std::ops::Range<usize> = 80..84;
 
 /// Returns the slots of the stopped server.
-pub(super) fn read(server: &Server) -> Vec<Slot> {
+pub(super) fn read(server: &LocalServer) -> Vec<Slot> {
     let slot = |entry: fs::DirEntry| {
         let name = entry.file_name().into_string().ok().filter(|name| !name.contains('.'))?;
         let is_physical = fs::read(entry.path().join("state")).ok()?.get(DATABASE_OID)? == [0; 4];
@@ -43,7 +43,7 @@ pub(super) async fn missing_logical(slots: &[Slot], url: &SecretText) -> Result<
 
 /// Drops what is left of the former slots, and creates the physical ones again. These retain no WAL before their
 /// consumer connects.
-pub(super) async fn renew(server: &Server, slots: &[Slot]) -> Result<(), Failure> {
+pub(super) async fn renew(server: &LocalServer, slots: &[Slot]) -> Result<(), Failure> {
     for slot in slots {
         let (Slot::Physical(name) | Slot::Logical(name)) = slot;
         let name = quote_literal(name);
@@ -64,7 +64,7 @@ pub(super) async fn renew(server: &Server, slots: &[Slot]) -> Result<(), Failure
 
 /// Gives the standby a slot if the primary used one as a standby, and limits the WAL that a slot may retain. Returns
 /// whether it did.
-pub(super) async fn attach(server: &Server, url: &SecretText) -> Result<bool, Failure> {
+pub(super) async fn attach(server: &LocalServer, url: &SecretText) -> Result<bool, Failure> {
     let deadline = Instant::now() + READ_TIMEOUT;
     let primary = connect(url, None, deadline).await?;
     // The peers and the directory identify this server, so that a later rejoin finds the same slot.

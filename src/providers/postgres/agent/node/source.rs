@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use super::peers::Role;
-use super::server::Server;
+use super::server::LocalServer;
 use super::wal::{self, Span};
 use crate::postgres::client::connect;
 use crate::postgres::configuration::recovery::{Limits, fetch_limits};
@@ -31,7 +31,7 @@ pub(super) struct Source {
 }
 
 impl Source {
-    pub(super) async fn fetch(url: &SecretText, server: &Server) -> Result<Self, Failure> {
+    pub(super) async fn fetch(url: &SecretText, server: &LocalServer) -> Result<Self, Failure> {
         let slot = quote_literal(&server.setting("primary_slot_name").await.unwrap_or_default());
         let deadline = Instant::now() + READ_TIMEOUT;
         let session = connect(url, None, deadline).await?;

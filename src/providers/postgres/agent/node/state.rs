@@ -24,7 +24,7 @@ pub struct StateError {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct State {
+pub(super) struct AgentState {
     /// The highest epoch of any request.
     pub(super) epoch: u64,
     /// The last known mode of each daemon for each service. One that is cut off may still act.
@@ -102,7 +102,7 @@ pub(super) enum Slot {
     Logical(String),
 }
 
-impl State {
+impl AgentState {
     pub(super) fn is_rejoining(&self) -> bool {
         self.job.as_ref().is_some_and(|job| matches!(job.state, JobState::Running { .. }))
     }
@@ -139,15 +139,15 @@ impl State {
 /// The state in memory and on disk.
 pub(super) struct StateFile {
     path: PathBuf,
-    state: Mutex<State>,
+    state: Mutex<AgentState>,
 }
 
 impl StateFile {
     pub(super) fn open(data_directory: &Path) -> Result<Self, StateError> {
         let path = data_directory.with_added_extension("failoverd-agent");
         let load = || {
-            let mut state: State = match fs::read(&path) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => State::default(),
+            let mut state: AgentState = match fs::read(&path) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => AgentState::default(),
                 bytes => serde_json::from_slice(&bytes?)?,
             };
             if state.is_rejoining() {
@@ -161,12 +161,12 @@ impl StateFile {
         }
     }
 
-    pub(super) fn get(&self) -> State {
+    pub(super) fn get(&self) -> AgentState {
         lock(&self.state).clone()
     }
 
     /// Changes the state. A full disk must not prevent a fence, so a failed write is only logged.
-    pub(super) fn update(&self, change: impl FnOnce(&mut State)) {
+    pub(super) fn update(&self, change: impl FnOnce(&mut AgentState)) {
         let mut state = lock(&self.state);
         let before = state.clone();
         change(&mut state);
@@ -178,7 +178,7 @@ impl StateFile {
     }
 }
 
-fn store(path: &Path, state: &State) -> io::Result<()> {
+fn store(path: &Path, state: &AgentState) -> io::Result<()> {
     private_file::replace(path, &serde_json::to_vec(state)?)?;
     fs::File::open(path.parent().unwrap_or(path))?.sync_all()
 }

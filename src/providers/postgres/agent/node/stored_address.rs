@@ -14,7 +14,7 @@ use std::time::Instant;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 
 use super::checks;
-use super::server::{QUERY_TIMEOUT, Server};
+use super::server::{LocalServer, QUERY_TIMEOUT};
 use super::state::{StateFile, StoredAddress};
 use crate::postgres::client::programs::Target;
 use crate::postgres::client::{Session, connect_unless_silent};
@@ -34,7 +34,7 @@ struct Source {
 }
 
 impl Source {
-    fn parse(server: &Server, url: &SecretText) -> Result<Self, Failure> {
+    fn parse(server: &LocalServer, url: &SecretText) -> Result<Self, Failure> {
         let Target { url: address, password, .. } = Target::read(url)?;
         let (base, query) = address.split_once('?').unwrap_or((&address, ""));
         // A target begins with two parameters of its own, for programs.
@@ -49,7 +49,7 @@ impl Source {
         })
     }
 
-    fn conninfo(&self, server: &Server) -> String {
+    fn conninfo(&self, server: &LocalServer) -> String {
         let name = self.name.iter().map(|name| format!("application_name={}", encode(name.as_bytes())));
         let mut parameters: Vec<String> = name.collect();
         if self.password.is_some() {
@@ -64,7 +64,7 @@ impl Source {
         Some(format!("*:*:*:*:{}\n", self.password.as_ref()?.replace('\\', "\\\\").replace(':', "\\:")))
     }
 
-    fn write_password(&self, server: &Server) -> Result<(), Failure> {
+    fn write_password(&self, server: &LocalServer) -> Result<(), Failure> {
         let (Some(line), path, owner) = (self.password_line(), password_file(server), server.owner()?) else {
             return Ok(());
         };
@@ -82,16 +82,16 @@ fn with_parameters(url: &str, parameters: &[&str]) -> String {
     if parameters.is_empty() { url.to_owned() } else { format!("{url}{separator}{}", parameters.join("&")) }
 }
 
-fn password_file(server: &Server) -> PathBuf {
+fn password_file(server: &LocalServer) -> PathBuf {
     server.data_dir.path().with_added_extension("failoverd-password")
 }
 
-fn password_parameter(server: &Server) -> String {
+fn password_parameter(server: &LocalServer) -> String {
     format!("passfile={}", encode(password_file(server).as_os_str().as_encoded_bytes()))
 }
 
 /// Points the stopped server to the peer at `url`.
-pub(super) fn write(server: &Server, state: &StateFile, url: &SecretText) -> Result<(), Failure> {
+pub(super) fn write(server: &LocalServer, state: &StateFile, url: &SecretText) -> Result<(), Failure> {
     let mut source = Source::parse(server, url)?;
     source.name = source.name.or(state.get().standby_name);
     source.write_password(server)?;
@@ -105,7 +105,7 @@ pub(super) fn write(server: &Server, state: &StateFile, url: &SecretText) -> Res
 
 /// Stores the peer's address and password again if they have changed, once the peer accepts them. The agent's file may
 /// change before the server's password does, or after it.
-pub(super) async fn renew(server: &Server, state: &StateFile, session: &Session) -> Result<(), Failure> {
+pub(super) async fn renew(server: &LocalServer, state: &StateFile, session: &Session) -> Result<(), Failure> {
     let conninfo = session.query_value("SHOW primary_conninfo", Instant::now() + QUERY_TIMEOUT).await?;
     let Ok(stored) = Source::parse(server, &SecretText::Plain(conninfo.clone())) else { return Ok(()) };
     // Earlier releases have kept no digest. So an address also counts as ours if it is the peer's in all but the password.

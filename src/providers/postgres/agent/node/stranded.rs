@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
-use super::server::Server;
+use super::server::LocalServer;
 use super::wal::{ControlData, Span, count_commits, format_lsn};
 use crate::postgres::client::owner::Owner;
 use crate::postgres::follow::data_dir::{io_failure, run_blocking};
@@ -36,7 +36,7 @@ pub(super) enum Surplus {
 ///
 /// # Errors
 /// Returns the failure of `pg_waldump`, which says nothing about the writes.
-pub(super) async fn measure(server: &Server, control: &ControlData, spans: &[Span]) -> Result<Surplus, Failure> {
+pub(super) async fn measure(server: &LocalServer, control: &ControlData, spans: &[Span]) -> Result<Surplus, Failure> {
     let mut total = Surplus::Nothing;
     for span in spans {
         total = match (total, measure_span(server, control, span).await?) {
@@ -57,7 +57,7 @@ fn is_written(segment: &Path) -> bool {
     }
 }
 
-async fn measure_span(server: &Server, control: &ControlData, span: &Span) -> Result<Surplus, Failure> {
+async fn measure_span(server: &LocalServer, control: &ControlData, span: &Span) -> Result<Surplus, Failure> {
     // After the last checkpoint, missing WAL was never written. Before it, it may have been recycled.
     let if_missing = if control.redo <= span.start { Surplus::Nothing } else { Surplus::Unknown };
     let segment = |position| server.file(&format!("pg_wal/{:08X}{}", span.timeline, control.segment_name(position)));
@@ -79,18 +79,18 @@ async fn measure_span(server: &Server, control: &ControlData, span: &Span) -> Re
     }
 }
 
-fn directory(server: &Server) -> PathBuf {
+fn directory(server: &LocalServer) -> PathBuf {
     server.settings.save_to.clone().unwrap_or_else(|| server.data_dir.path().with_added_extension("failoverd-stranded"))
 }
 
 /// Returns the path of a copy in progress.
-pub(super) fn partial_path(server: &Server) -> PathBuf {
+pub(super) fn partial_path(server: &LocalServer) -> PathBuf {
     directory(server).join("partial")
 }
 
 /// Returns the settings of a copy. With the server's own, it would use the live data directory, write to the archive,
 /// and run subscriptions and scheduled jobs.
-async fn copy_settings(server: &Server) -> String {
+async fn copy_settings(server: &LocalServer) -> String {
     let mut settings = "port = 5433\nlisten_addresses = ''\ndefault_transaction_read_only = on\nautovacuum = off\n\
         max_worker_processes = 0\nwal_level = logical\n"
         .to_owned();
@@ -134,7 +134,7 @@ fn detach(copy: &Path, settings: &str, owner: Owner) -> io::Result<()> {
 }
 
 /// Copies the data directory with its WAL and tablespaces, and returns the path of the copy.
-pub(super) async fn save(server: &Server) -> Result<PathBuf, Failure> {
+pub(super) async fn save(server: &LocalServer) -> Result<PathBuf, Failure> {
     let source = server.data_dir.path();
     let directory = directory(server);
     let owner = server.owner()?;
@@ -162,7 +162,7 @@ pub(super) async fn save(server: &Server) -> Result<PathBuf, Failure> {
 }
 
 /// Copies WAL segments to a directory beside the saved copies, and returns its path.
-pub(super) async fn keep_segments(server: &Server, names: &[String]) -> Result<PathBuf, Failure> {
+pub(super) async fn keep_segments(server: &LocalServer, names: &[String]) -> Result<PathBuf, Failure> {
     let (parent, owner) = (directory(server), server.owner()?);
     let target = parent.join("unarchived-wal");
     let created = create_directory(&parent, owner).and_then(|()| create_directory(&target, owner));
@@ -179,7 +179,7 @@ pub(super) async fn keep_segments(server: &Server, names: &[String]) -> Result<P
 }
 
 /// Checks that PostgreSQL recognizes a saved copy.
-pub(super) async fn prove(server: &Server, copy: &str) -> Result<Proof, Failure> {
+pub(super) async fn prove(server: &LocalServer, copy: &str) -> Result<Proof, Failure> {
     let program = server.settings.bin_directory.join("pg_controldata");
     let process = server.run(program, vec!["-D".into(), copy.into()], READ_TIMEOUT).await?;
     // The copy of a damaged directory is as good as it can be.
@@ -191,13 +191,13 @@ pub(super) async fn prove(server: &Server, copy: &str) -> Result<Proof, Failure>
 }
 
 /// Returns the reason that a copy would not fit on its disk.
-pub(super) async fn lack_of_room(server: &Server) -> Option<String> {
+pub(super) async fn lack_of_room(server: &LocalServer) -> Option<String> {
     let (data, directory) = (server.data_dir.path().to_owned(), directory(server));
     run_blocking(move || Ok(room::problem(&directory, room::size_on_disk(&data)))).await.ok()?
 }
 
 /// Copies the content of a directory. It may be a mount point, and hold parts of an earlier copy of the primary.
-async fn copy_entries(server: &Server, from: &Path, to: &Path, except: &[&str]) -> Result<(), Failure> {
+async fn copy_entries(server: &LocalServer, from: &Path, to: &Path, except: &[&str]) -> Result<(), Failure> {
     let names = create_directory(to, server.owner()?).and_then(|()| disks::names(from));
     let mut names = names.map_err(|error| io_failure("copy", from, &error))?;
     names.retain(|name| {
@@ -214,7 +214,7 @@ async fn copy_entries(server: &Server, from: &Path, to: &Path, except: &[&str]) 
     Ok(())
 }
 
-async fn run(server: &Server, program: &str, arguments: Vec<OsString>) -> Result<(), Failure> {
+async fn run(server: &LocalServer, program: &str, arguments: Vec<OsString>) -> Result<(), Failure> {
     let process = server.run(program.into(), arguments, COPY_TIMEOUT).await?;
     if process.well { Ok(()) } else { Err(Failure::refused(process.describe())) }
 }

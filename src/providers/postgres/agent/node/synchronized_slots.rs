@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use super::overrides::Setting;
 use super::server::QUERY_TIMEOUT;
-use super::state::{State, StateFile};
+use super::state::{AgentState, StateFile};
 use crate::postgres::client::Session;
 use crate::postgres::configuration::lines::{self, Line};
 use crate::sdk::failure::Failure;
@@ -27,7 +27,7 @@ pub(super) async fn learn(state: &StateFile, primary: &Session) -> Result<(), Fa
 }
 
 /// Empties the setting of a server that was just promoted, and adds the slot of each standby that comes to stream.
-pub(super) async fn lead(state: &State, session: &Session) -> Result<(), Failure> {
+pub(super) async fn lead(state: &AgentState, session: &Session) -> Result<(), Failure> {
     let Some(setting) = Setting::fetch(session, SETTING).await? else { return Ok(()) };
     if state.was_standby && (state.has_synchronized_slots || !setting.owners_value().is_empty()) {
         tracing::warn!("{NAME} is empty until a standby streams through a slot");

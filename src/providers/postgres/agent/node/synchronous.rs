@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 
 use super::peers;
-use super::server::{QUERY_TIMEOUT, Server, action_context, to_failure};
+use super::server::{LocalServer, QUERY_TIMEOUT, action_context, to_failure};
 use super::state::StateFile;
 use crate::postgres::agent::protocol::PROBE_MARK;
 use crate::postgres::client::Session;
@@ -39,7 +39,7 @@ pub(super) async fn learn(state: &StateFile, session: &Session, primary: &Sessio
 
 /// Makes the commits of the local primary wait again, if they did before and enough standbys stream.
 pub(super) async fn restore(
-    server: &Server,
+    server: &LocalServer,
     state: &StateFile,
     session: &Session,
     own: &StandbyNames,
@@ -76,7 +76,7 @@ pub(super) async fn restore(
 }
 
 /// Returns the names under which the peers stream.
-pub(super) async fn peer_names(server: &Server) -> Vec<String> {
+pub(super) async fn peer_names(server: &LocalServer) -> Vec<String> {
     join_all(server.settings.peers.values().map(|url| peers::ask(url, NAME_QUERY)))
         .await
         .into_iter()

@@ -7,7 +7,7 @@
 use std::time::Instant;
 
 use super::overrides::Setting;
-use super::server::{QUERY_TIMEOUT, Server};
+use super::server::{LocalServer, QUERY_TIMEOUT};
 use crate::postgres::client::Session;
 use crate::postgres::configuration::lines::{self, Line};
 use crate::sdk::failure::Failure;
@@ -22,7 +22,7 @@ const COUNT_STANDBYS: &str = "SELECT count(*) FROM pg_stat_replication WHERE sta
 const COUNT_COPIES: &str = "SELECT count(*) FROM pg_stat_replication WHERE state = 'backup'";
 
 /// Begins or ends the retention on a primary.
-pub(super) async fn lead(server: &Server, session: &Session, is_just_promoted: bool) -> Result<(), Failure> {
+pub(super) async fn lead(server: &LocalServer, session: &Session, is_just_promoted: bool) -> Result<(), Failure> {
     let Some(setting) = Setting::fetch(session, SETTING).await? else { return Ok(()) };
     let deadline = Instant::now() + QUERY_TIMEOUT;
     let (kept, free) = (setting.current.parse().unwrap_or(u64::MAX), free_mebibytes(server));
@@ -47,6 +47,6 @@ pub(super) async fn lead(server: &Server, session: &Session, is_just_promoted: b
 }
 
 /// Returns 0 if it is not known.
-fn free_mebibytes(server: &Server) -> u64 {
+fn free_mebibytes(server: &LocalServer) -> u64 {
     rustix::fs::statvfs(server.file("pg_wal")).map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize) >> 20)
 }

@@ -60,12 +60,12 @@ pub(crate) struct Reader<V> {
     operation: String,
     batching: Batching,
     budget: Arc<Budget>,
-    state: Mutex<State<V>>,
+    state: Mutex<ReaderState<V>>,
     /// Notified when a key arrives for which the dispatcher's claim is too weak.
     outranked: Notify,
 }
 
-struct State<V> {
+struct ReaderState<V> {
     queue: Queue<V>,
     recent: Recent<V>,
     /// The task that starts the calls. It ends when no key waits.
@@ -80,7 +80,7 @@ struct State<V> {
 
 impl<V: Clone + Send + Sync + 'static> Reader<V> {
     pub(super) fn new(operation: &str, batching: Batching, budget: Arc<Budget>) -> Self {
-        let state = State {
+        let state = ReaderState {
             queue: Queue::new(),
             recent: Recent::new(),
             dispatcher: None,
@@ -199,7 +199,7 @@ impl<V: Clone + Send + Sync + 'static> Reader<V> {
         Failure::unknown(format!("{}: no answer in time", self.operation))
     }
 
-    fn wake_dispatcher(self: &Arc<Self>, state: &mut State<V>) {
+    fn wake_dispatcher(self: &Arc<Self>, state: &mut ReaderState<V>) {
         if state.dispatcher.as_ref().is_none_or(JoinHandle::is_finished) {
             state.dispatcher = Some(tokio::spawn(Arc::clone(self).dispatch()));
         } else {
@@ -349,7 +349,7 @@ impl<V: Clone + Send + Sync + 'static> Reader<V> {
     }
 }
 
-impl<V> State<V> {
+impl<V> ReaderState<V> {
     fn has_slow_call(&self) -> bool {
         self.in_flight.iter().any(|sent_at| sent_at.elapsed() > SLOW_CALL)
     }

@@ -8,7 +8,7 @@ use crate::sdk::failure::{Failure, FailureKind};
 /// No older answer is used, and a key that nobody has asked for in this time is forgotten.
 const MAX_AGE: Duration = Duration::from_secs(600);
 
-struct Entry<V> {
+struct RecentAnswer<V> {
     answer: Option<Result<V, Failure>>,
     /// The time at which the call for `answer` was sent. The answer to an earlier call is not stored.
     since: Instant,
@@ -17,7 +17,7 @@ struct Entry<V> {
     asked_at: Instant,
 }
 
-pub(super) struct Recent<V>(HashMap<String, Entry<V>>);
+pub(super) struct Recent<V>(HashMap<String, RecentAnswer<V>>);
 
 impl<V: Clone> Recent<V> {
     pub(super) fn new() -> Self {
@@ -27,7 +27,7 @@ impl<V: Clone> Recent<V> {
     /// Returns the last answer with the time of its call, and has the next ones stored.
     pub(super) fn get(&mut self, key: &str) -> Option<(Instant, &Result<V, Failure>)> {
         let now = Instant::now();
-        let entry = self.0.entry(key.to_owned()).or_insert(Entry {
+        let entry = self.0.entry(key.to_owned()).or_insert(RecentAnswer {
             answer: None,
             since: now,
             outdated_at: None,

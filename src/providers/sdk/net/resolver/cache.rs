@@ -29,7 +29,7 @@ const MAX_IDLE: Duration = Duration::from_secs(3600);
 
 type LookupResult = Result<Vec<IpAddr>, ResolveError>;
 
-struct Entry {
+struct CachedLookup {
     /// The last answer, and the time of its arrival.
     answer: Option<(Answer, Instant)>,
     in_flight: Option<watch::Receiver<Option<LookupResult>>>,
@@ -40,7 +40,7 @@ struct Entry {
 pub(super) struct DnsCache {
     pub(super) servers: NameServers,
     /// One map for both families, one for IPv4 and one for IPv6.
-    entries: [Mutex<HashMap<String, Entry>>; 3],
+    entries: [Mutex<HashMap<String, CachedLookup>>; 3],
 }
 
 impl DnsCache {
@@ -48,7 +48,7 @@ impl DnsCache {
         Self { servers, entries: Default::default() }
     }
 
-    fn entries(&self, family: Option<IpFamily>) -> &Mutex<HashMap<String, Entry>> {
+    fn entries(&self, family: Option<IpFamily>) -> &Mutex<HashMap<String, CachedLookup>> {
         match family {
             None => &self.entries[0],
             Some(IpFamily::Ipv4) => &self.entries[1],
@@ -97,7 +97,8 @@ impl DnsCache {
             entries.retain(|_, entry| entry.queried_at.elapsed() < MAX_IDLE);
         }
         let queried_at = Instant::now();
-        let entry = entries.entry(host.to_owned()).or_insert(Entry { answer: None, in_flight: None, queried_at });
+        let entry =
+            entries.entry(host.to_owned()).or_insert(CachedLookup { answer: None, in_flight: None, queried_at });
         if let Some(in_flight) = entry.in_flight.as_ref().filter(|in_flight| in_flight.has_changed().is_ok()) {
             return in_flight.clone();
         }

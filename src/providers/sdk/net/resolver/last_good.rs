@@ -40,20 +40,20 @@ pub(super) fn is_in_scope() -> bool {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-struct Entry {
+struct GoodAddresses {
     addresses: Vec<IpAddr>,
     confirmed_at: Timestamp,
 }
 
-impl Entry {
+impl GoodAddresses {
     fn age(&self) -> SignedDuration {
         Timestamp::now().duration_since(self.confirmed_at)
     }
 }
 
 #[derive(Default)]
-struct State {
-    entries: BTreeMap<String, Entry>,
+struct KnownHosts {
+    entries: BTreeMap<String, GoodAddresses>,
     /// The hosts whose last lookup failed.
     failing: BTreeSet<String>,
     is_dirty: bool,
@@ -61,7 +61,7 @@ struct State {
 
 /// The last good addresses by host name.
 #[derive(Default)]
-pub struct LastGood(Mutex<State>);
+pub struct LastGood(Mutex<KnownHosts>);
 
 impl LastGood {
     pub(super) fn get(&self, host: &str) -> Option<Vec<IpAddr>> {
@@ -87,7 +87,7 @@ impl LastGood {
         });
         if !is_current {
             state.entries.retain(|_, entry| entry.age() < MAX_AGE);
-            let entry = Entry { addresses: addresses.to_vec(), confirmed_at: Timestamp::now() };
+            let entry = GoodAddresses { addresses: addresses.to_vec(), confirmed_at: Timestamp::now() };
             state.entries.insert(host.to_owned(), entry);
             state.is_dirty = true;
         }
@@ -98,7 +98,7 @@ impl LastGood {
     /// # Errors
     /// Fails if the file cannot be read or parsed.
     pub fn load(&self, path: &Path) -> io::Result<()> {
-        let mut saved: BTreeMap<String, Entry> = match text_file::read(path) {
+        let mut saved: BTreeMap<String, GoodAddresses> = match text_file::read(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             text => serde_json::from_str(&text?)?,
         };

@@ -57,7 +57,7 @@ pub(super) struct QueryError {
     pub(super) responded: bool,
 }
 
-struct Server {
+struct NameServerHealth {
     address: SocketAddr,
     health: Mutex<Health>,
 }
@@ -69,7 +69,7 @@ struct Health {
     rechecked_at: Option<Instant>,
 }
 
-impl Server {
+impl NameServerHealth {
     async fn query(&self, query: &Message, transport: DnsTransport, timeout: Duration) -> Result<Message, ServerError> {
         let started = Instant::now();
         let Ok(response) = tokio::time::timeout(timeout, exchange(self.address, query, transport)).await else {
@@ -111,7 +111,7 @@ impl Server {
 
 /// A query to one server. `outcome` is `None` while it is in flight.
 struct Attempt<'a> {
-    server: &'a Server,
+    server: &'a NameServerHealth,
     started: Instant,
     outcome: Option<Result<Message, ServerError>>,
 }
@@ -119,12 +119,12 @@ struct Attempt<'a> {
 /// The name servers of one resolv.conf, with their health.
 pub(super) struct NameServers {
     pub(super) config: ResolvConf,
-    servers: Vec<Arc<Server>>,
+    servers: Vec<Arc<NameServerHealth>>,
 }
 
 impl NameServers {
     pub(super) fn new(config: ResolvConf) -> Self {
-        let server = |address: &SocketAddr| Arc::new(Server { address: *address, health: Mutex::default() });
+        let server = |address: &SocketAddr| Arc::new(NameServerHealth { address: *address, health: Mutex::default() });
         Self { servers: config.servers.iter().map(server).collect(), config }
     }
 

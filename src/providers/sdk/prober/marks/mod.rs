@@ -55,12 +55,12 @@ pub struct Marker {
     /// The mark as of `started`.
     first: Mark,
     started: Instant,
-    servers: Mutex<HashMap<String, Weak<Server>>>,
+    servers: Mutex<HashMap<String, Weak<MarkedServer>>>,
 }
 
 /// The state that all probes of one server share.
 #[derive(Default)]
-struct Server {
+struct MarkedServer {
     /// Held by the probe whose URL is used for the session.
     session: tokio::sync::Mutex<()>,
     peers: Mutex<Peers>,
@@ -76,7 +76,7 @@ impl Marker {
         Arc::new(Self { first, started: Instant::now(), servers: Mutex::default() })
     }
 
-    fn server(&self, key: String) -> Arc<Server> {
+    fn server(&self, key: String) -> Arc<MarkedServer> {
         let mut servers = lock(&self.servers);
         servers.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
             let server = Arc::default();
@@ -116,7 +116,7 @@ impl Marker {
         }
     }
 
-    async fn run_session(&self, target: &dyn MarkTarget, server: &Server) -> Result<(), Failure> {
+    async fn run_session(&self, target: &dyn MarkTarget, server: &MarkedServer) -> Result<(), Failure> {
         let login = tokio::time::timeout(TIMEOUT, target.connect(Instant::now() + TIMEOUT)).await;
         let mut session = login.map_err(|_| Failure::retryable("cannot connect in time"))??;
         for _ in 0..HEARTBEATS_PER_SESSION {
@@ -135,7 +135,7 @@ impl Marker {
 struct Link {
     target: Box<dyn MarkTarget>,
     /// `None` until the address has been read.
-    server: Mutex<Option<Arc<Server>>>,
+    server: Mutex<Option<Arc<MarkedServer>>>,
 }
 
 /// A database probe that also reports the other daemons on its servers, while it is marking them.
