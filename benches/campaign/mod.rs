@@ -38,9 +38,6 @@ pub fn run_participant() -> ExitCode {
 }
 
 /// Runs and evaluates the campaign, and prints each violation with its timeline.
-///
-/// # Errors
-/// Returns an error if the campaign could not be run.
 pub async fn bench() -> Result<Vec<SummaryRow>> {
     let length = Duration::from_secs(env_number("FAILOVERD_CAMPAIGN_SECONDS").unwrap_or(600));
     let seed = env_number("FAILOVERD_CAMPAIGN_SEED").unwrap_or_else(|| now_micros().unsigned_abs() / 1000 % 1_000_000);

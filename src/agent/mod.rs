@@ -59,9 +59,6 @@ pub enum AgentError {
 }
 
 /// Validates the configuration and the certificates.
-///
-/// # Errors
-/// Returns the first problem.
 pub fn check(file: &Path) -> Result<(), AgentError> {
     let files = AgentConfig::load_installed(file)?.vantage_tls;
     Identity::load(&files)?.server_config()?;
@@ -80,9 +77,6 @@ pub fn check(file: &Path) -> Result<(), AgentError> {
 
 /// Runs the agent until SIGTERM or SIGINT. The PostgreSQL server keeps running, and is left to itself if the agent has been
 /// disabled or uninstalled.
-///
-/// # Errors
-/// Returns an [`AgentError`] if it cannot start.
 pub async fn run(file: &Path) -> Result<(), AgentError> {
     let config = AgentConfig::load(file)?;
     let _log = logging::init(&config.log)?;

@@ -120,9 +120,6 @@ impl Client {
     }
 
     /// Lists the valid API tokens.
-    ///
-    /// # Errors
-    /// Returns [`ClientError`] if the request fails.
     pub async fn tokens(&self) -> Result<Vec<kernel::model::token::Token>, ClientError> {
         self.get("/v1/tokens").await
     }
@@ -133,17 +130,11 @@ impl Client {
     }
 
     /// Fetches the current status.
-    ///
-    /// # Errors
-    /// Returns [`ClientError`] if the request fails.
     pub async fn status(&self) -> Result<StatusView, ClientError> {
         self.get("/v1/status").await
     }
 
     /// Fetches one scenario or all of them, with their guards.
-    ///
-    /// # Errors
-    /// Returns [`ClientError`] if the request fails.
     pub async fn explain(&self, scenario: Option<&ScenarioName>) -> Result<Vec<ScenarioView>, ClientError> {
         let request = self.http.get(self.url("/v1/explain"));
         let request = match scenario {
@@ -154,25 +145,16 @@ impl Client {
     }
 
     /// Lists all incidents, newest first.
-    ///
-    /// # Errors
-    /// Returns [`ClientError`] if a request fails.
     pub async fn incidents(&self) -> Result<Vec<IncidentView>, ClientError> {
         self.newest_incidents(usize::MAX).await
     }
 
     /// Lists the newest `max_items` incidents.
-    ///
-    /// # Errors
-    /// Returns [`ClientError`] if a request fails.
     pub async fn newest_incidents(&self, max_items: usize) -> Result<Vec<IncidentView>, ClientError> {
         self.fetch_paged("/v1/incidents", max_items, false, |incident: &IncidentView| incident.id.as_str()).await
     }
 
     /// Lists the open incidents.
-    ///
-    /// # Errors
-    /// Returns [`ClientError`] if a request fails.
     pub async fn open_incidents(&self) -> Result<Vec<IncidentView>, ClientError> {
         let mut open =
             self.fetch_paged("/v1/incidents", usize::MAX, true, |incident: &IncidentView| incident.id.as_str()).await?;
@@ -181,42 +163,27 @@ impl Client {
     }
 
     /// Fetches one incident.
-    ///
-    /// # Errors
-    /// Returns [`ClientError`] if the request fails.
     pub async fn incident(&self, id: &IncidentId) -> Result<IncidentView, ClientError> {
         self.send_json(self.http.get(self.url_with_segments("/v1/incidents", &[id.as_str()])?)).await
     }
 
     /// Lists the newest regional events, without their members.
-    ///
-    /// # Errors
-    /// Returns [`ClientError`] if the request fails.
     pub async fn regional_events(&self, limit: Option<usize>) -> Result<Vec<EventView>, ClientError> {
         let query = Page { limit, ..Page::default() };
         self.send_json(self.http.get(self.url("/v1/regional-events")).query(&query)).await
     }
 
     /// Fetches one regional event.
-    ///
-    /// # Errors
-    /// Returns [`ClientError`] if the request fails.
     pub async fn regional_event(&self, name: &EventName) -> Result<EventView, ClientError> {
         self.send_json(self.http.get(self.url_with_segments("/v1/regional-events", &[name.as_str()])?)).await
     }
 
     /// Lists all runs, newest first.
-    ///
-    /// # Errors
-    /// Returns [`ClientError`] if a request fails.
     pub async fn runs(&self) -> Result<Vec<RunView>, ClientError> {
         self.newest_runs(usize::MAX).await
     }
 
     /// Lists the newest `max_items` runs.
-    ///
-    /// # Errors
-    /// Returns [`ClientError`] if a request fails.
     pub async fn newest_runs(&self, max_items: usize) -> Result<Vec<RunView>, ClientError> {
         self.fetch_paged("/v1/runs", max_items, false, |run: &RunView| run.id.as_str()).await
     }
@@ -258,17 +225,11 @@ impl Client {
     }
 
     /// Lists the undelivered notices, newest first.
-    ///
-    /// # Errors
-    /// Returns [`ClientError`] if the request fails.
     pub async fn notices(&self) -> Result<Vec<NoticeView>, ClientError> {
         self.get("/v1/notices").await
     }
 
     /// Fetches the recovery-time matrix, budgets and drills of all plans.
-    ///
-    /// # Errors
-    /// Returns [`ClientError`] if the request fails.
     pub async fn evidence(&self) -> Result<EvidenceView, ClientError> {
         self.get("/v1/evidence").await
     }
@@ -289,26 +250,17 @@ impl Client {
     }
 
     /// Fetches what alert-only mode would have done, with its newest `max_items` incidents.
-    ///
-    /// # Errors
-    /// Returns [`ClientError`] if the request fails.
     pub async fn scorecard(&self, max_items: Option<usize>) -> Result<Scorecard, ClientError> {
         self.send_json(self.http.get(self.url("/v1/scorecard")).query(&Page { limit: max_items, ..Page::default() }))
             .await
     }
 
     /// Fetches one run.
-    ///
-    /// # Errors
-    /// Returns [`ClientError`] if the request fails.
     pub async fn run(&self, id: &RunId) -> Result<RunView, ClientError> {
         self.send_json(self.http.get(self.url_with_segments("/v1/runs", &[id.as_str()])?)).await
     }
 
     /// Fetches the result of each plan's latest readiness check.
-    ///
-    /// # Errors
-    /// Returns [`ClientError`] if the request fails.
     pub async fn readiness(&self) -> Result<ReadinessView, ClientError> {
         self.get("/v1/readiness").await
     }
@@ -322,9 +274,6 @@ impl Client {
     }
 
     /// Requests a new readiness check of all plans.
-    ///
-    /// # Errors
-    /// Returns [`ClientError`] if the request fails.
     pub async fn check_readiness(&self) -> Result<ReadinessRequested, ClientError> {
         self.send_json(self.http.post(self.url("/v1/readiness"))).await
     }
@@ -339,9 +288,6 @@ impl Client {
     }
 
     /// Fetches the report on an incident.
-    ///
-    /// # Errors
-    /// Returns [`ClientError`] if the request fails.
     pub async fn report(&self, id: &IncidentId) -> Result<Report, ClientError> {
         self.send_json(self.http.get(self.url_with_segments("/v1/incidents", &[id.as_str(), "report"])?)).await
     }
@@ -374,9 +320,6 @@ impl Client {
     }
 
     /// Streams the status at each change, until the daemon exits or stays silent for too long.
-    ///
-    /// # Errors
-    /// Returns [`ClientError`] if the request fails.
     pub async fn watch(&self) -> Result<impl Stream<Item = Result<StatusView, ClientError>> + use<>, ClientError> {
         let request = self.http.get(self.url("/v1/watch")).send();
         let response = match tokio::time::timeout(TIMEOUT, request).await {

@@ -92,9 +92,6 @@ impl Drop for SocketPath {
 /// Binds the socket.
 ///
 /// A socket without a listener was left by a killed process and is replaced.
-///
-/// # Errors
-/// Returns a [`SocketError`] that names the remedy.
 pub fn bind(path: &Path) -> Result<(UnixListener, SocketPath), SocketError> {
     let io_error = |operation: &'static str| {
         move |source: io::Error| SocketError::Io { doing: operation, path: path.into(), source }

@@ -36,9 +36,6 @@ enum ResultKind {
 
 /// Parses `PROBE=QUERY` arguments (`api=probe_success{instance="…"}`). Without any, queries failoverd's own metric for
 /// every probe.
-///
-/// # Errors
-/// Returns a [`BacktestError`] that names the invalid argument.
 pub fn queries(metrics: &[String], settings: &Settings) -> Result<Vec<Query>, BacktestError> {
     if metrics.is_empty() {
         let defaults = settings.probes.iter().map(|probe| Query {

@@ -98,9 +98,6 @@ impl From<SweepError> for BacktestError {
 
 impl Sweep {
     /// Parses a `--sweep` argument and validates its names against `file`.
-    ///
-    /// # Errors
-    /// Returns a [`BacktestError`] that names the invalid part.
     pub fn parse(text: &str, file: &File) -> Result<Self, BacktestError> {
         let mut parameters: Vec<Parameter> = Vec::new();
         for part in text.split(',').map(str::trim) {

@@ -37,9 +37,6 @@ pub struct Context {
 
 impl Context {
     /// Locates the daemon and creates a client for it, without connecting.
-    ///
-    /// # Errors
-    /// Returns a [`Failure`] if the client cannot be created.
     pub fn new(global: &Global) -> Result<Self, Failure> {
         let client = match (global.remote.as_deref().filter(|url| !url.is_empty()), &global.socket) {
             (Some(_), Some(_)) => {
@@ -130,9 +127,6 @@ pub(crate) fn print_diagnostics(global: &Global, diagnostics: &Diagnostics) -> R
 }
 
 /// Returns the path of the journal according to the configuration. Referenced files are not inspected.
-///
-/// # Errors
-/// Returns a [`Failure`] if the configuration is invalid.
 pub fn state_path(options: &LoadOptions) -> Result<PathBuf, Failure> {
     let loaded = load(options).map_err(|faults| Failure::new(Exit::Usage, "configuration", faults.render(false)))?;
     Ok(loaded.file.local_state().unwrap_or_else(|| loaded.file.daemon.state.as_str().into()))

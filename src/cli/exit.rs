@@ -137,9 +137,6 @@ pub(crate) fn print_verbatim(text: &str) -> Result<(), Failure> {
 }
 
 /// Writes a value as JSON to standard output.
-///
-/// # Errors
-/// Returns a [`Failure`] if serialization or the write fails.
 pub fn print_json(value: &impl serde::Serialize) -> Result<(), Failure> {
     let text = serde_json::to_string_pretty(value)
         .map_err(|error| Failure::new(Exit::Failed, "output", format!("cannot write the output as JSON: {error}")))?;

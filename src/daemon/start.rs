@@ -80,17 +80,11 @@ pub struct RunOptions {
 }
 
 /// Runs the daemon until shutdown is requested.
-///
-/// # Errors
-/// Returns a [`StartError`] that names the remedy.
 pub async fn run(loaded: Loaded, options: RunOptions) -> Result<(), StartError> {
     run_keeping(loaded, options, KeptConfig::default()).await
 }
 
 /// Like [`run`], for what [`KeptConfig::load`] has returned.
-///
-/// # Errors
-/// Returns a [`StartError`] that names the remedy.
 #[doc(hidden)]
 pub async fn run_keeping(loaded: Loaded, options: RunOptions, kept: KeptConfig) -> Result<(), StartError> {
     let log = logging::init(&loaded.file.log)?;

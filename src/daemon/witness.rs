@@ -91,9 +91,6 @@ fn without_process_probes(mut loaded: Loaded) -> Loaded {
 }
 
 /// Runs a witness until shutdown is requested.
-///
-/// # Errors
-/// Returns a [`StartError`] that names the remedy.
 pub async fn run(loaded: Loaded, load_options: LoadOptions, name: &str) -> Result<(), StartError> {
     let log = logging::init(&loaded.file.log)?;
     run_witness(&without_process_probes(loaded), load_options, &name.into())

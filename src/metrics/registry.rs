@@ -49,9 +49,6 @@ impl Metrics {
     }
 
     /// Renders all metrics in the Prometheus text format, with the gauges computed from `view`.
-    ///
-    /// # Errors
-    /// Returns an error if encoding fails.
     pub fn render(&self, view: &StatusView) -> prometheus::Result<Vec<u8>> {
         let gauges = self.lock_status();
         for update in

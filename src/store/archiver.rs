@@ -42,9 +42,6 @@ impl Archiver {
     }
 
     /// Registers the files in the database, which stops using its own copies of their records.
-    ///
-    /// # Errors
-    /// Returns [`JournalError::Write`] if the write fails.
     pub fn register(&self, sealed: &SealedArchive) -> Result<(), JournalError> {
         self.shared.write_retryable(|connection| {
             let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
@@ -54,9 +51,6 @@ impl Archiver {
     }
 
     /// Deletes the archived rows, including any left by a process that was killed while deleting.
-    ///
-    /// # Errors
-    /// Returns [`JournalError::Write`] if a write fails.
     pub fn delete_archived_rows(&self) -> Result<(), JournalError> {
         while self.shared.write_retryable(|connection| archive::delete_archived_rows(connection, DELETE_BATCH_SIZE))? {
             std::thread::sleep(DELETE_BATCH_PAUSE);

@@ -185,9 +185,6 @@ impl HistoryFile {
 }
 
 /// Reads the sample runs that overlap a time window, oldest first.
-///
-/// # Errors
-/// Returns a [`HistoryError`] that names the remedy.
 pub fn read_history(path: &Path, from: Option<i64>, to: Option<i64>) -> Result<Vec<SampleRun>, HistoryError> {
     if !path.exists() {
         let reason =

@@ -10,9 +10,6 @@ use providers::sdk::traits::{AddressedNotice, JournalError, Outbox};
 pub trait JournalStore: Send {
     /// Checks that the journal is still writable. Called between writes, so that a lost store is detected before an
     /// incident needs it (S11).
-    ///
-    /// # Errors
-    /// Returns [`JournalError::Write`] with the reason.
     fn sound(&self) -> Result<(), JournalError>;
 
     /// Returns the sequence number and checksum of the newest record, or `None` if the journal is empty.

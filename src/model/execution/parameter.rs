@@ -108,9 +108,6 @@ pub struct Parameter {
 
 impl Parameter {
     /// Checks that `value` is allowed for this parameter.
-    ///
-    /// # Errors
-    /// Returns a one-line reason.
     pub fn accepts(&self, value: &Value) -> Result<(), String> {
         self.kind.accepts(value)?;
         if self.one_of.is_empty() || self.one_of.contains(value) {

@@ -78,9 +78,6 @@ impl Plan {
     }
 
     /// Converts parameter values entered as strings to their declared types.
-    ///
-    /// # Errors
-    /// Fails if a value is not valid for its parameter.
     pub fn parse_arguments(&self, raw: &Arguments) -> Result<Arguments, BindError> {
         let parse_entry = |(name, value): (&String, &serde_json::Value)| {
             let parameter = self.parameters.iter().find(|parameter| parameter.name == *name);

@@ -97,9 +97,6 @@ pub(crate) struct Grpc {
 
 impl Grpc {
     /// Validates the parameters and builds the probe.
-    ///
-    /// # Errors
-    /// Returns an error that names the invalid parameter.
     pub(crate) fn new(config: &GrpcProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         let invalid_url = |reason: &str| ProbeBuildError::new("url", reason);
         let url = parse_url(&config.url).map_err(invalid_url)?;

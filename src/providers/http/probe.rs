@@ -106,9 +106,6 @@ struct DynamicRequest {
 
 impl Http {
     /// Validates the parameters and builds the probe.
-    ///
-    /// # Errors
-    /// Returns an error that names the invalid parameter.
     pub(crate) fn new(config: &HttpProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         let template = Template::new(config)?;
         let client = build_client(config, context)?;

@@ -94,9 +94,6 @@ struct SequenceState {
 
 impl HttpSequence {
     /// Validates the parameters and builds the probe.
-    ///
-    /// # Errors
-    /// Returns an error that names the invalid parameter.
     pub(crate) fn new(config: &HttpSequenceProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         if config.steps.is_empty() || config.steps.len() > MAX_STEPS {
             return Err(ProbeBuildError::new("steps", format!("there must be 1 to {MAX_STEPS}")));

@@ -84,9 +84,6 @@ actions! {
 }
 
 /// Builds a `kubernetes.*` action.
-///
-/// # Errors
-/// Fails if the parameters are inconsistent.
 pub(crate) fn build(action: KubernetesAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, ParameterError> {
     use KubernetesAction as Kind;
     Ok(api::throttle::retrying(match action {

@@ -57,9 +57,6 @@ enum Target {
 
 impl Kubernetes {
     /// Creates the probe without reading the kubeconfig.
-    ///
-    /// # Errors
-    /// Names the invalid parameter.
     pub(crate) fn new(config: &KubernetesProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         let target = match (config.readyz, &config.deployment, &config.nodes_ready) {
             (true, None, None) => Target::Readyz { max_latency: config.max_latency },

@@ -56,9 +56,6 @@ pub trait ReceiverParameters: Sized {
     fn check(&self, path: &Path, report: &mut Report<'_>, audience: Audience) -> Option<String>;
 
     /// Builds the notifier without performing any I/O.
-    ///
-    /// # Errors
-    /// Fails if the parameters contradict each other.
     fn build(self, context: &NotifierContext<'_>) -> Result<Box<dyn AnyNotifier>, String>;
 }
 

@@ -134,9 +134,6 @@ impl Session {
 
 impl Postgres {
     /// Creates the probe. A URL given by reference is validated only when it is used.
-    ///
-    /// # Errors
-    /// Names the invalid parameter.
     pub(crate) fn new(config: &PostgresProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         if let SecretText::Plain(text) = &config.url {
             Address::parse(text, config.ca_file.as_deref()).map_err(|reason| ProbeBuildError::new("url", reason))?;

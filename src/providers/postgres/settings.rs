@@ -211,9 +211,6 @@ const SIDE_EFFECT_FUNCTIONS: [&str; 24] = [
 impl PostgresSql {
     /// Validates the statements. Also called when the action is built, since nothing else prevents a read-only step
     /// from making changes.
-    ///
-    /// # Errors
-    /// Returns the message and the fix.
     pub fn validate(&self) -> Result<(), (String, &'static str)> {
         let statements = self.statement.all();
         if statements.is_empty() {

@@ -95,9 +95,6 @@ struct Sample {
 
 impl Promql {
     /// Creates the probe and reads the certificates.
-    ///
-    /// # Errors
-    /// Names the invalid parameter.
     pub(crate) fn new(config: &PromqlProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         if let SecretText::Plain(text) = &config.url {
             parse_url(text).map_err(|reason| ProbeBuildError::new("url", reason))?;

@@ -110,9 +110,6 @@ impl Address {
     /// Wraps an established stream in a connection and returns it with its driver future. Nothing is sent yet: the
     /// client would report every AUTH error as "wrong password", even "max number of clients reached", so
     /// [`Address::log_in`] authenticates instead.
-    ///
-    /// # Errors
-    /// Returns the client's error.
     pub async fn wrap_stream<S>(
         &self,
         stream: S,

@@ -91,9 +91,6 @@ impl RedisCommand {
     }
 
     /// Validates and classifies the command.
-    ///
-    /// # Errors
-    /// Returns the message and the fix.
     pub fn classify(&self) -> Result<CommandKind, (String, &'static str)> {
         let Some(SecretText::Plain(name)) = self.command.first() else {
             return Err(("there is no command".into(), "write its name first, for example `PING`"));

@@ -55,9 +55,6 @@ actions! {
 }
 
 /// Builds a `redis.*` action.
-///
-/// # Errors
-/// Fails if the parameters are invalid.
 pub(crate) fn build(action: RedisAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, ParameterError> {
     Ok(match action {
         RedisAction::Promote(params) => {

@@ -100,9 +100,6 @@ impl Session {
 
 impl Redis {
     /// Creates the probe. A URL given by reference is validated only when it is used.
-    ///
-    /// # Errors
-    /// Names the invalid parameter.
     pub(crate) fn new(config: &RedisProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         if let SecretText::Plain(text) = &config.url {
             Address::parse(text).map_err(|reason| ProbeBuildError::new("url", reason))?;

@@ -79,9 +79,6 @@ macro_rules! action {
             }
 
             /// Builds the executable action.
-            ///
-            /// # Errors
-            /// Fails if the parameters contradict each other.
             pub fn build(self, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
                 let result = match self {
                     $( Self::$family(action) => action.build(clients), )+

@@ -63,9 +63,6 @@ pub fn record_ttl(spec: &ActionSpec, parameters: &[Parameter]) -> Option<Duratio
 }
 
 /// Builds the action of a step. Performs no I/O, except that it reads the secrets in a `join`.
-///
-/// # Errors
-/// Returns [`BuildError`] if the parameters are invalid.
 pub fn build(spec: &ActionSpec, clients: &Arc<Clients>) -> Result<Box<dyn AnyAction>, BuildError> {
     let invalid = |reason| BuildError::Invalid { kind: spec.kind.clone(), reason };
     let spec = &*with_secrets(spec).map_err(|error| invalid(error.to_string()))?;

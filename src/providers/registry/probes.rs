@@ -92,9 +92,6 @@ macro_rules! kind {
             }
 
             /// Builds the probe without connecting or reading any secret.
-            ///
-            /// # Errors
-            /// Returns a [`ProbeBuildError`] that names the invalid parameter.
             pub fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
                 match self {
                     $( Self::$kind(parameters) => parameters.build(context), )+

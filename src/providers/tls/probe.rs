@@ -67,9 +67,6 @@ pub(crate) struct Tls {
 
 impl Tls {
     /// Validates the parameters and builds the probe.
-    ///
-    /// # Errors
-    /// Returns an error that names the invalid parameter.
     pub(crate) fn new(config: &TlsProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         let (host, port) = split_host_port(&config.address).ok_or_else(|| {
             let text = format!("`{}` is not host:port, for example api.example:443", config.address);

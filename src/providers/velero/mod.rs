@@ -25,9 +25,6 @@ actions! {
 }
 
 /// Builds a `velero.*` action.
-///
-/// # Errors
-/// Fails if the parameters are inconsistent.
 pub(crate) fn build(
     VeleroAction::Restore(params): VeleroAction,
     clients: Arc<Clients>,

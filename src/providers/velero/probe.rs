@@ -33,9 +33,6 @@ pub(crate) struct VeleroAge {
 
 impl VeleroAge {
     /// Creates the probe without reading the kubeconfig.
-    ///
-    /// # Errors
-    /// Names the invalid parameter.
     pub(crate) fn new(config: &VeleroAgeProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         let namespace = path_segment(&config.namespace)
             .ok_or_else(|| ProbeBuildError::new("namespace", "is not the name of a namespace"))?;

@@ -9,9 +9,6 @@ use super::snapshot::ClusterSnapshot;
 use kernel::journal::cluster::restore::{Position, RESTORED, is_restored};
 
 /// Returns true if etcd was restored since the journal was last [confirmed complete](confirm_complete).
-///
-/// # Errors
-/// Returns [`EtcdError`] if a request fails.
 pub(super) async fn was_restored(shared: &Shared, snapshot: &ClusterSnapshot) -> Result<bool, EtcdError> {
     let Some(key) = &snapshot.mark else { return Ok(false) };
     let marker =
@@ -27,9 +24,6 @@ pub(super) async fn was_restored(shared: &Shared, snapshot: &ClusterSnapshot) ->
 }
 
 /// Records that etcd holds every record that was acted on. Has no effect if the marker changed since the snapshot.
-///
-/// # Errors
-/// Returns [`EtcdError`] if a request fails.
 pub(super) async fn confirm_complete(shared: &Shared, snapshot: &ClusterSnapshot) -> Result<(), EtcdError> {
     match shared.remote.position().await? {
         Some(current) => write_marker(shared, snapshot, current.index).await,

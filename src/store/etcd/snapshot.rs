@@ -50,9 +50,6 @@ impl ClusterSnapshot {
 }
 
 /// Reads a snapshot in one transaction, which etcd answers from a single revision and never with stale data.
-///
-/// # Errors
-/// Returns [`EtcdError`] if the request fails.
 pub(super) async fn fetch_snapshot(remote: &EtcdClient, keys: &Keys) -> Result<ClusterSnapshot, EtcdError> {
     let reads = Txn::new(
         Vec::new(),

@@ -66,9 +66,6 @@ impl StandaloneJournal {
     }
 
     /// Replaces the stored records.
-    ///
-    /// # Errors
-    /// Returns [`JournalError::Write`] if the file cannot be written.
     #[doc(hidden)]
     pub fn set_unmerged(&mut self, records: Vec<JournalRecord>) -> Result<(), JournalError> {
         to_json_lines(&records)
@@ -80,9 +77,6 @@ impl StandaloneJournal {
     }
 
     /// Saves a copy for operators and returns its path.
-    ///
-    /// # Errors
-    /// Returns [`JournalError::Write`] if the file cannot be written.
     pub fn save_copy(&self, at: WallTime) -> Result<PathBuf, JournalError> {
         let path = with_suffix(&self.path, &format!(".{}", at.0));
         to_json_lines(&self.records)

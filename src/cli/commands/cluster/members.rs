@@ -18,9 +18,6 @@ pub(crate) async fn members(context: &Context) -> Result<(), Failure> {
 }
 
 /// Runs `failoverd hand-over`.
-///
-/// # Errors
-/// Returns a [`Failure`] if the request fails.
 pub(crate) async fn hand_over(context: &Context, to: Option<&str>) -> Result<(), Failure> {
     context.submit(OperatorCommand::HandOver { to: to.map(Into::into) }).await.map(drop)
 }

@@ -42,9 +42,6 @@ impl GradeArg {
 }
 
 /// Runs `failoverd grade`.
-///
-/// # Errors
-/// Returns a [`Failure`] if the request fails.
 pub(crate) async fn grade(context: &Context, args: &GradeArgs) -> Result<(), Failure> {
     let (incident, grade) = (args.incident.as_str().into(), args.grade.grade());
     context.submit(OperatorCommand::Grade { incident, grade, note: args.note.clone() }).await.map(drop)

@@ -5,9 +5,6 @@ use crate::cli::exit::Failure;
 use crate::cli::render::history::scorecard::render_slo;
 
 /// Runs `failoverd slo`.
-///
-/// # Errors
-/// Returns a [`Failure`] if the request fails.
 pub(crate) async fn slo(context: &Context) -> Result<(), Failure> {
     let services = context.client.status().await?.services;
     context.print_view(&services, || render_slo(&services, &context.style))

@@ -131,9 +131,6 @@ pub(crate) async fn approve(context: &Context, args: &ApproveArgs) -> Result<(),
 }
 
 /// Runs `failoverd deny`.
-///
-/// # Errors
-/// Returns a [`Failure`] if no single incident matches or the request fails.
 pub(crate) async fn deny(context: &Context, incident: Option<&str>, except: &[String]) -> Result<(), Failure> {
     let event = match incident {
         Some(name) => EventName::parse(name),

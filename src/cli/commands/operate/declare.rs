@@ -46,9 +46,6 @@ fn parse_since(text: &str) -> Result<Since, InvalidSince> {
 }
 
 /// Runs `failoverd declare`.
-///
-/// # Errors
-/// Returns a [`Failure`] if the request fails.
 pub(crate) async fn declare(context: &Context, args: &DeclareArgs) -> Result<(), Failure> {
     let since = args.since.map(|since| match since {
         Since::At(at) => at,

@@ -39,9 +39,6 @@ pub struct ExecuteArgs {
 }
 
 /// Runs `failoverd execute`.
-///
-/// # Errors
-/// Returns a [`Failure`] if the user declines or the request fails.
 pub(crate) async fn execute(context: &Context, args: &ExecuteArgs) -> Result<(), Failure> {
     let kind = if args.graceful { RunKind::Graceful } else { RunKind::Ungraceful };
     if !args.yes {

@@ -25,9 +25,6 @@ pub enum FollowUpCommand {
 }
 
 /// Runs `failoverd follow-up`.
-///
-/// # Errors
-/// Returns a [`Failure`] if the request fails.
 pub(crate) async fn follow_up(context: &Context, subcommand: &FollowUpCommand) -> Result<(), Failure> {
     match subcommand {
         FollowUpCommand::Done { incident, name, note } => {
@@ -42,9 +39,6 @@ pub(crate) async fn follow_up(context: &Context, subcommand: &FollowUpCommand) -
 }
 
 /// Runs `failoverd notices`.
-///
-/// # Errors
-/// Returns a [`Failure`] if the request fails.
 pub(crate) async fn notices(context: &Context) -> Result<(), Failure> {
     let notices = context.client.notices().await?;
     context.print_view(&notices, || render_notices(&notices, now(), &context.style))

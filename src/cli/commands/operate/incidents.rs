@@ -11,9 +11,6 @@ use kernel::report::view::{IncidentView, ScenarioView};
 use kernel::wording::names::scenario_title;
 
 /// Runs `failoverd incidents [ID]`.
-///
-/// # Errors
-/// Returns a [`Failure`] if the incident is unknown or the request fails.
 pub(crate) async fn incidents(context: &Context, id: Option<&str>, limit: Option<usize>) -> Result<(), Failure> {
     if let Some(id) = id {
         let incident = fetch_incident(context, id).await?;
@@ -42,9 +39,6 @@ pub(super) fn with_deadline_shown(incident: &IncidentView, scenario: Option<&Sce
 }
 
 /// Runs `failoverd ack`.
-///
-/// # Errors
-/// Returns a [`Failure`] if no single incident matches or the request fails.
 pub(crate) async fn ack(context: &Context, incident: Option<&str>) -> Result<(), Failure> {
     let event = match incident {
         Some(name) => EventName::parse(name),

@@ -6,9 +6,6 @@ use crate::cli::render::operate::run::{render_run, render_runs};
 use crate::cli::render::style::truncation_note;
 
 /// Runs `failoverd runs [ID]`.
-///
-/// # Errors
-/// Returns a [`Failure`] if the request fails.
 pub(crate) async fn runs(context: &Context, id: Option<&str>, limit: Option<usize>) -> Result<(), Failure> {
     if let Some(id) = id {
         let run = context.client.run(&id.into()).await?;

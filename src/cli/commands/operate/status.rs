@@ -11,9 +11,6 @@ use crate::cli::render::style::terminal_size;
 use crate::cli::service_names::{is_run_of, scenarios_of};
 
 /// Runs `failoverd status`.
-///
-/// # Errors
-/// Returns a [`Failure`] if the request fails.
 pub(crate) async fn status(context: &Context, all: bool) -> Result<(), Failure> {
     let view = context.client.status().await?;
     let claims = if context.json { Vec::new() } else { context.client.claims().await };
@@ -45,9 +42,6 @@ pub(crate) async fn service_status(context: &Context, service: &str, all: bool) 
 }
 
 /// Runs `failoverd explain [SERVICE]`.
-///
-/// # Errors
-/// Returns a [`Failure`] if the request fails.
 pub(crate) async fn explain(context: &Context, scenario: Option<&str>, all: bool) -> Result<(), Failure> {
     let scenarios = match context.client.explain(scenario.map(Into::into).as_ref()).await {
         Err(ClientError::Refused(refusal)) => {

@@ -78,9 +78,6 @@ pub struct StepArgs {
 }
 
 /// Runs `failoverd step`.
-///
-/// # Errors
-/// Returns a [`Failure`] if the user declines or the request fails.
 pub(crate) async fn step(context: &Context, subcommand: &StepCommand) -> Result<(), Failure> {
     let (StepCommand::Retry { of: target, .. }
     | StepCommand::Skip { of: target, .. }

@@ -61,9 +61,6 @@ pub(crate) fn run(json: bool, name: Option<&str>) -> Result<(), Failure> {
 }
 
 /// Runs `failoverd actions --permissions`.
-///
-/// # Errors
-/// Returns a [`Failure`] if the output cannot be written.
 pub(crate) fn print_permissions(json: bool) -> Result<(), Failure> {
     let schema = crate::config::schema();
     let pages: Vec<Page> = KINDS.iter().map(|kind| action_page(&schema, kind)).collect();

@@ -15,8 +15,6 @@ enum CodedDecision<'a> {
     },
 }
 
-/// # Errors
-/// Returns the serializer's error.
 pub(super) fn serialize<S: Serializer>(decision: &Option<Decision>, serializer: S) -> Result<S::Ok, S::Error> {
     match decision {
         Some(Decision::Hold(reason)) => CodedDecision::Hold { code: reason.code(), reason }.serialize(serializer),

@@ -22,9 +22,6 @@ actions! {
 }
 
 /// Builds an `aws.*` action.
-///
-/// # Errors
-/// Fails if the parameters are inconsistent.
 pub(crate) fn build(
     AwsAction::Call(params): AwsAction,
     clients: Arc<Clients>,

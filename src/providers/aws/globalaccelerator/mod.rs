@@ -24,9 +24,6 @@ actions! {
 }
 
 /// Builds a `globalaccelerator.*` action.
-///
-/// # Errors
-/// Fails if the parameters are inconsistent.
 #[cfg(feature = "globalaccelerator")]
 pub(crate) fn build(
     action: GlobalacceleratorAction,

@@ -37,9 +37,6 @@ actions! {
 }
 
 /// Builds a `route53.*` action.
-///
-/// # Errors
-/// Fails if the parameters are inconsistent.
 pub(crate) fn build(action: Route53Action, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, ParameterError> {
     Ok(match action {
         Route53Action::UpsertAlias(params) => match params.load_balancer() {

@@ -42,9 +42,6 @@ struct SecretState {
 
 impl Put {
     /// Creates the action.
-    ///
-    /// # Errors
-    /// Fails if the parameters are inconsistent.
     pub(super) fn new(params: SecretsmanagerPut, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         params.validate().map_err(ParameterError::provider)?;
         Ok(Self { params, clients })

@@ -21,9 +21,6 @@ actions! {
 }
 
 /// Builds an `sns.*` action.
-///
-/// # Errors
-/// Fails if the parameters are inconsistent.
 pub(crate) fn build(
     SnsAction::Publish(params): SnsAction,
     clients: Arc<Clients>,

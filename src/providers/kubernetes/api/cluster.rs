@@ -232,9 +232,6 @@ impl Cluster {
     }
 
     /// Returns the object as a patch would leave it, without changing it.
-    ///
-    /// # Errors
-    /// [`Failure`] if the request fails.
     #[allow(clippy::disallowed_methods, reason = "a dry run changes nothing")]
     pub async fn dry_run_patch(
         &self,
@@ -318,9 +315,6 @@ impl Cluster {
 
     /// Sends an access review, which changes nothing although it is a POST. Returns the reason for a denial,
     /// or `None` if access is allowed.
-    ///
-    /// # Errors
-    /// [`Failure`] if the review fails.
     #[allow(clippy::disallowed_methods, reason = "an access review changes nothing")]
     pub async fn review_access(
         &self,
@@ -347,9 +341,6 @@ impl Cluster {
     }
 
     /// Returns the resources served under an `apiVersion`, or `None` if it is not served.
-    ///
-    /// # Errors
-    /// [`Failure`] if discovery fails.
     pub async fn discover_resources(
         &self,
         api_version: &str,
@@ -378,9 +369,6 @@ impl Cluster {
 
     /// Resolves a kind (`Certificate`, in any case, or its plural) to its resource and whether it is namespaced.
     /// Returns `None` if it is not served.
-    ///
-    /// # Errors
-    /// [`Failure`] if discovery fails.
     pub async fn resolve_kind(
         &self,
         api_version: &str,

@@ -168,9 +168,6 @@ pub enum BuildError {
 }
 
 /// Builds the notifier of a receiver, with the templates for its audience. Performs no I/O.
-///
-/// # Errors
-/// Returns [`BuildError`] if the configuration is invalid.
 pub fn build(
     route: &NotifyRoute,
     daemon: &str,

@@ -110,9 +110,6 @@ impl TryNotifier for Bucket {
 
 impl Bucket {
     /// Stores an object called `name` under the prefix.
-    ///
-    /// # Errors
-    /// Returns a one-line reason.
     pub async fn put(&self, name: &str, content_type: &str, body: Vec<u8>) -> Result<(), String> {
         let key = format!("{}{name}", self.params.prefix.as_deref().unwrap_or_default());
         self.send(key, content_type, body).await.map_err(|error| error.to_string())

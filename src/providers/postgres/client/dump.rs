@@ -96,9 +96,6 @@ impl Dump {
     }
 
     /// Detects the format of a file.
-    ///
-    /// # Errors
-    /// Returns a `Refused` failure with the reason.
     pub fn detect_file(path: &Path) -> Result<Self, Failure> {
         let refused = |reason: String| Failure::refused(format!("the dump {} {reason}", path.display()));
         let read_error = |error: std::io::Error| refused(format!("cannot be read: {error}"));

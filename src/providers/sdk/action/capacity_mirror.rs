@@ -28,9 +28,6 @@ const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 /// The parameters of a scaling action.
 pub trait Scaling: Send + Sync + 'static {
     /// Builds the action that scales to `count`.
-    ///
-    /// # Errors
-    /// Fails if the parameters contradict each other.
     fn action(&self, count: i32, clients: &Arc<Clients>) -> Result<Box<dyn AnyAction>, String>;
 
     /// Builds the action for [`Count::Autoscaled`].
@@ -59,9 +56,6 @@ pub trait Scaling: Send + Sync + 'static {
 }
 
 /// Builds the action that scales to `count`.
-///
-/// # Errors
-/// Fails if the parameters contradict each other.
 pub fn build_scaling_action(
     count: Count,
     scaling: impl Scaling,

@@ -33,9 +33,6 @@ pub trait Router {
     fn build_probe(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ParameterError>;
 
     /// Builds the write that proves the router; `None` if each of its writes could undo a move by coming late.
-    ///
-    /// # Errors
-    /// Fails if the parameters contradict each other.
     fn build_rewrite(&self, clients: &Arc<Clients>) -> Result<Option<Box<dyn Rewrite>>, ParameterError>;
 }
 

@@ -70,9 +70,6 @@ pub(crate) fn json_at(body: &[u8], pointer: &str) -> Result<Value, BodyMismatch>
 }
 
 /// Checks that the JSON body has the expected value at each JSON pointer (RFC 6901).
-///
-/// # Errors
-/// Returns the first mismatch.
 pub fn check_json(body: &[u8], expectations: &BTreeMap<String, Value>) -> Result<(), BodyMismatch> {
     for (pointer, expected) in expectations {
         let actual = json_at(body, pointer)?;

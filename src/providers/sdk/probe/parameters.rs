@@ -43,8 +43,5 @@ pub trait ProbeParameters {
     fn check(&self, path: &Path, report: &mut Report<'_>, timeout: HumanDuration);
 
     /// Builds the probe without connecting or reading any secret.
-    ///
-    /// # Errors
-    /// Returns a [`ProbeBuildError`] that names the invalid parameter.
     fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError>;
 }

@@ -42,9 +42,6 @@ pub fn slack(text: &str) -> String {
 }
 
 /// Template formatter that spells out invisible characters and then applies the format's own escaping.
-///
-/// # Errors
-/// Returns the errors of the default formatter.
 pub fn format_value(out: &mut Output<'_>, state: &mut State<'_, '_>, value: &Value) -> Result<(), Error> {
     let sanitize = match state.auto_escape() {
         // HTML renders a line break as a space, or as a new line if the style says so.

@@ -177,9 +177,6 @@ pub trait Action: Send + Sync {
 
     /// Records data that a run will need about a region that may be unreachable by then. The daemon calls this
     /// periodically.
-    ///
-    /// # Errors
-    /// Returns a one-line reason.
     fn measure(&self) -> impl Future<Output = Result<(), String>> + Send {
         ready(Ok(()))
     }

@@ -98,9 +98,6 @@ pub trait AnyAction: Send + Sync {
     fn warm(&self) -> BoxFuture<'_, ()>;
 
     /// See [`Action::measure`].
-    ///
-    /// # Errors
-    /// Returns a one-line reason.
     fn measure(&self) -> BoxFuture<'_, Result<(), String>>;
 
     /// See [`Action::verify_interval`].
@@ -161,9 +158,6 @@ pub trait AnyNotifier: Send + Sync {
     fn deliver<'a>(&'a self, notice: &'a Notice) -> BoxFuture<'a, Result<(), String>>;
 
     /// See [`Notifier::send`].
-    ///
-    /// # Errors
-    /// Returns the first failure.
     fn send<'a>(&'a self, notices: &'a [Notice]) -> BoxFuture<'a, Result<(), SendError>> {
         Box::pin(async move {
             for notice in notices {

@@ -57,9 +57,6 @@ impl ActionError {
     }
 
     /// Converts the error to a plain failure. Being fenced is a permanent failure.
-    ///
-    /// # Errors
-    /// Returns [`Denied`] if the permit was refused.
     pub fn into_failure(self) -> Result<Failure, Denied> {
         match self {
             Self::NotSent(failure) | Self::Write(WriteFailure(failure)) => Ok(failure),
@@ -78,9 +75,6 @@ impl ActionError {
     }
 
     /// Converts the error to the result of `apply` or `compensate`.
-    ///
-    /// # Errors
-    /// Returns [`Denied`] if the permit was refused.
     pub fn into_applied(self) -> Result<Applied, Denied> {
         match self {
             Self::NotSent(failure) => Ok(failure.into_not_sent()),

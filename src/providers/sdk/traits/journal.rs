@@ -79,82 +79,46 @@ pub struct Undelivered {
 /// A durable queue of notices that await delivery.
 pub trait Outbox: Send {
     /// Enqueues a notice for each of the receivers.
-    ///
-    /// # Errors
-    /// Returns [`JournalError::Write`] if the write fails.
     fn put(&mut self, routes: &[String], notice: &Notice) -> Result<(), JournalError>;
 
     /// Returns the receivers that have pending notices.
-    ///
-    /// # Errors
-    /// Returns [`JournalError`] if the outbox cannot be read.
     fn waiting(&mut self) -> Result<Vec<String>, JournalError>;
 
     /// Returns at most `limit` pending notices of one receiver, so that a receiver that is down cannot crowd out the
     /// others (L3). They are the oldest ones. Those that failed repeatedly come last, since the receiver may be
     /// rejecting only those.
-    ///
-    /// # Errors
-    /// Returns [`JournalError`] if the outbox cannot be read.
     fn pending(&mut self, route: &str, limit: u32) -> Result<Vec<OutboxItem>, JournalError>;
 
     /// Records the result of a delivery attempt: delivered, failed (retried later) or given up.
-    ///
-    /// # Errors
-    /// Returns [`JournalError::Write`] if the write fails.
     fn settle(&mut self, id: i64, result: Delivery) -> Result<(), JournalError>;
 
     /// Also enqueues a notice for the receiver `to`, because delivery to its own receiver fails. This happens at most
     /// once per item. Returns true if the notice was enqueued.
-    ///
-    /// # Errors
-    /// Returns [`JournalError::Write`] if the write fails.
     fn hand_over(&mut self, item: &OutboxItem, to: &str, notice: &Notice) -> Result<bool, JournalError>;
 
     /// Returns at most `limit` undelivered notices, newest first, including those that were given up.
-    ///
-    /// # Errors
-    /// Returns [`JournalError`] if the outbox cannot be read.
     fn undelivered(&mut self, limit: u32) -> Result<Vec<Undelivered>, JournalError>;
 
     /// Returns, per receiver, the number of retained notices that were given up.
-    ///
-    /// # Errors
-    /// Returns [`JournalError`] if the outbox cannot be read.
     fn given_up(&mut self) -> Result<Vec<(String, u64)>, JournalError>;
 
     /// Returns the provider's thread ID for an incident at a receiver.
-    ///
-    /// # Errors
-    /// Returns [`JournalError`] if the outbox cannot be read.
     fn thread(&mut self, route: &str, incident: &IncidentId) -> Result<Option<String>, JournalError>;
 
     /// Stores the provider's thread ID for an incident at a receiver.
-    ///
-    /// # Errors
-    /// Returns [`JournalError::Write`] if the write fails.
     fn keep_thread(&mut self, route: &str, incident: &IncidentId, thread: &str) -> Result<(), JournalError>;
 
     /// Returns the alerts that may be open at a receiver, each as a notice that opens it.
-    ///
-    /// # Errors
-    /// Returns [`JournalError`] if the outbox cannot be read.
     fn alerts(&mut self, _route: &str) -> Result<Vec<Notice>, JournalError> {
         Ok(Vec::new())
     }
 
     /// Stores that an alert may be open at a receiver, or with `None` that it is resolved there.
-    ///
-    /// # Errors
-    /// Returns [`JournalError::Write`] if the write fails.
     fn set_alert(&mut self, _route: &str, _key: &AlertKey, _notice: Option<&Notice>) -> Result<(), JournalError> {
         Ok(())
     }
 
     /// Gives up the pending notices of a receiver that was removed, and returns their number.
-    ///
-    /// # Errors
-    /// Returns [`JournalError::Write`] if the write fails.
     fn abandon(&mut self, route: &str, reason: &str) -> Result<usize, JournalError>;
 }
 

@@ -6,9 +6,6 @@ use crate::cli::render::operate::event::{render_event, render_events};
 use kernel::model::EventName;
 
 /// Runs `failoverd events [NAME]`. An incident's ID stands for its event.
-///
-/// # Errors
-/// Returns a [`Failure`] if the event is unknown or the request fails.
 pub(crate) async fn events(context: &Context, name: Option<&str>, limit: Option<usize>) -> Result<(), Failure> {
     let Some(name) = name else {
         let events = context.client.regional_events(limit).await?;

@@ -5,9 +5,6 @@ use crate::cli::exit::{Failure, not_found};
 use crate::cli::render::operate::services::{render_claims, render_services, summarize_services};
 
 /// Runs `failoverd services [SERVICE]`.
-///
-/// # Errors
-/// Returns a [`Failure`] if the service is unknown or the request fails.
 pub(crate) async fn services(context: &Context, name: Option<&str>) -> Result<(), Failure> {
     let view = context.client.status().await?;
     // The table has no use for them, and must also work while the event loop is stuck.

@@ -41,9 +41,6 @@ pub struct ReprotectArgs {
 }
 
 /// Runs `failoverd reprotect`.
-///
-/// # Errors
-/// Returns a [`Failure`] if the user declines or the request fails.
 pub(crate) async fn reprotect(context: &Context, args: &ReprotectArgs) -> Result<(), Failure> {
     if args.discard && !args.yes {
         let subject = if args.service.is_empty() { "all services" } else { &args.service };
