@@ -26,6 +26,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 
 use crate::detection::{PARTS, SummaryRow};
+use crate::support::stats::rounds;
 
 /// The benchmarks that run if none is named.
 const BENCHES: [&str; 8] =
@@ -122,10 +123,4 @@ async fn run_bench(bench: &str) -> Result<()> {
         "years" => years::bench().await,
         _ => footprint::bench(rounds(15)).await,
     }
-}
-
-/// Returns the number of rounds from `FAILOVERD_BENCH_ROUNDS`, or `default`.
-fn rounds(default: usize) -> usize {
-    let configured = std::env::var("FAILOVERD_BENCH_ROUNDS").ok();
-    configured.and_then(|text| text.parse().ok()).filter(|rounds| *rounds > 0).unwrap_or(default)
 }

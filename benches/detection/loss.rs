@@ -12,7 +12,7 @@ use super::cores::{Core, cpu_time, raise_file_limit};
 use super::counting_server::CountingServer;
 use super::haproxy::Haproxy;
 use super::prober::{ProbeSet, Prober};
-use crate::rounds;
+use crate::support::stats::rounds;
 use crate::support::stats::{ResultsTable, format_goal};
 use fleet::child::{Proc, command, run};
 use fleet::{START_TIMEOUT, eventually, scratch_dir};

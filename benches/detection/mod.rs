@@ -19,7 +19,7 @@ mod vote_log;
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
-use crate::rounds;
+use crate::support::stats::rounds;
 use crate::support::stats::{ResultsTable, describe_machine};
 
 /// The parts, in the order of the table.

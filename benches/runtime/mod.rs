@@ -8,7 +8,7 @@ mod thousands;
 use anyhow::Result;
 
 use crate::detection::{SummaryRow, cores, cost, memory};
-use crate::rounds;
+use crate::support::stats::rounds;
 
 /// The parts, in the order of the table.
 pub const PARTS: [&str; 6] = ["size", "memory", "cpu", "fresh", "thousands", "protocols"];

@@ -125,3 +125,9 @@ pub fn describe_machine() -> String {
     let (model, kernel) = (model.unwrap_or("of an unknown model"), rustix::system::uname());
     format!("{processors} × {model}, Linux {}, load {load}", kernel.release().to_string_lossy())
 }
+
+/// Returns the number of rounds from `FAILOVERD_BENCH_ROUNDS`, or `default`.
+pub fn rounds(default: usize) -> usize {
+    let configured = std::env::var("FAILOVERD_BENCH_ROUNDS").ok();
+    configured.and_then(|text| text.parse().ok()).filter(|rounds| *rounds > 0).unwrap_or(default)
+}

@@ -1,7 +1,7 @@
 //! Fills operator-supplied parameters into a plan. Invalid values are reported before the run starts, not by a step in
 //! the middle of it.
 
-use serde_json::Value;
+use std::collections::BTreeSet;
 
 pub use crate::model::execution::action_facts::{ActionFacts, touches_from_target};
 use crate::model::execution::reference::{Reference, format_value};
@@ -46,16 +46,14 @@ fn validate_step(template: &Step, step: &Step, parameters: &[Parameter], facts: 
     }
     let describe = |error: InvalidValue| {
         let overlaps = |pointer: &str| is_within(pointer, &error.pointer) || is_within(&error.pointer, pointer);
-        let mut names: Vec<String> = Vec::new();
+        let mut names = BTreeSet::new();
         references
             .iter()
             .filter(|(at, _)| overlaps(at))
-            .for_each(|(_, reference)| collect_parameter_names(reference, &mut names));
+            .for_each(|(_, reference)| reference.collect_parameter_names(&mut names));
         if names.is_empty() {
-            references.iter().for_each(|(_, reference)| collect_parameter_names(reference, &mut names));
+            references.iter().for_each(|(_, reference)| reference.collect_parameter_names(&mut names));
         }
-        names.sort_unstable();
-        names.dedup();
         let with_value = |name: String| {
             let parameter = parameters.iter().find(|parameter| parameter.name == name);
             let value = parameter.and_then(|parameter| parameter.value.as_ref()).map(format_value).unwrap_or_default();
@@ -78,18 +76,4 @@ fn is_skipped(step: &Step) -> bool {
 /// True if `pointer` equals `ancestor` or is nested in it.
 fn is_within(pointer: &str, ancestor: &str) -> bool {
     pointer.strip_prefix(ancestor).is_some_and(|suffix| suffix.is_empty() || suffix.starts_with('/'))
-}
-
-/// Appends the parameter names that a reference uses.
-fn collect_parameter_names(reference: &Reference, names: &mut Vec<String>) {
-    match reference {
-        Reference::Parameter(name) => names.push(name.clone()),
-        Reference::Join(parts) => {
-            parts
-                .iter()
-                .filter_map(|part: &Value| Reference::from_value(part))
-                .for_each(|part| collect_parameter_names(&part, names));
-        }
-        Reference::Output { .. } | Reference::Item(_) => {}
-    }
 }

@@ -1,5 +1,6 @@
 //! References in a plan to values that are supplied later: plan parameters and outputs of earlier steps.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde_json::{Value, json};
@@ -46,6 +47,20 @@ impl Reference {
                 Some(Self::Output { steps, output: text("output")? })
             }
             _ => None,
+        }
+    }
+
+    /// Adds the names of the plan parameters that the reference uses.
+    #[doc(hidden)]
+    pub fn collect_parameter_names(&self, names: &mut BTreeSet<String>) {
+        match self {
+            Self::Parameter(name) => {
+                names.insert(name.clone());
+            }
+            Self::Join(parts) => {
+                parts.iter().filter_map(Self::from_value).for_each(|part| part.collect_parameter_names(names))
+            }
+            Self::Output { .. } | Self::Item(_) => {}
         }
     }
 

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{AddressRead, AddressSet};
 use crate::sdk::action::phases::{
-    READ_TIMEOUT, WRITE_TIMEOUT, as_verified, call_deadline, refuse_read_only, run_blocking, sanitize_output,
+    READ_TIMEOUT, WRITE_TIMEOUT, as_verified, call_deadline, run_blocking, sanitize_output,
 };
 use crate::sdk::clients::Failure;
 use crate::sdk::config::values::server_name::{HostPort, read_url_file};
@@ -118,10 +118,6 @@ impl TryAction for Read {
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let (server, _) = self.read_server(context).await?;
         Ok(Observed::InProgress { evidence: format!("it points to {server}") })
-    }
-
-    async fn try_apply(&self, _context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        Ok(refuse_read_only())
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {

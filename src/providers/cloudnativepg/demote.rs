@@ -10,7 +10,7 @@ use super::token::Checkpoint;
 use crate::kubernetes::api::cluster::Cluster;
 use crate::kubernetes::api::conflict_retry::Versioned;
 use crate::postgres::client::connect;
-use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only};
+use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::config::SecretText;
 use crate::sdk::readiness::finding_from_failure;
@@ -168,10 +168,6 @@ impl TryAction for CatchUp {
 
     async fn try_observe(&self, _context: &ActionContext) -> ActionResult<Observed> {
         Ok(Observed::InProgress { evidence: "comparing the demotion token with the replica".into() })
-    }
-
-    async fn try_apply(&self, _context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        Ok(refuse_read_only())
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {

@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use serde_json::Value;
-use url::Url;
 
 use super::client::partial_data_reason;
 use super::{PromqlProbe, Series, TargetsUp};
 use crate::http::expect::freshness;
+use crate::http::transport::request::parse_url;
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::config::SecretText;
 use crate::sdk::config::diagnostics::report::Report;
@@ -305,18 +305,6 @@ fn format_labels(metric: &Value) -> String {
 
 fn quoted(text: &str) -> String {
     format!("\"{text}\"")
-}
-
-/// Parses the URL. Errors never quote it, because it may contain a token.
-fn parse_url(text: &str) -> Result<Url, &'static str> {
-    let url = Url::parse(text.trim()).map_err(|_| "is not a URL; write http://host:9090")?;
-    if !matches!(url.scheme(), "http" | "https") {
-        return Err("must begin with http:// or https://");
-    }
-    if url.host_str().is_none_or(str::is_empty) {
-        return Err("names no host");
-    }
-    Ok(url)
 }
 
 impl Prober for Promql {

@@ -27,7 +27,7 @@ pub fn possible_actions(spec: &ActionSpec, parameters: &[Parameter]) -> Result<V
 #[doc(hidden)]
 pub fn possible_step_actions(spec: &ActionSpec, parameters: &[Parameter]) -> Result<Vec<StepAction>, String> {
     let mut names = BTreeSet::new();
-    Reference::find_all(&spec.params).iter().for_each(|(_, reference)| collect_parameter_names(reference, &mut names));
+    Reference::find_all(&spec.params).iter().for_each(|(_, reference)| reference.collect_parameter_names(&mut names));
     let mut combinations = vec![Arguments::new()];
     for name in names {
         let parameter = parameters.iter().find(|parameter| parameter.name == name);
@@ -85,18 +85,5 @@ fn values_of_kind(kind: ParameterKind) -> Vec<Value> {
         ParameterKind::Text => vec![wildcard()],
         ParameterKind::Boolean => vec![true.into(), false.into()],
         ParameterKind::Integer | ParameterKind::Duration | ParameterKind::Time => vec![kind.sample()],
-    }
-}
-
-/// Collects the names of the plan parameters that a reference uses.
-pub(super) fn collect_parameter_names(reference: &Reference, names: &mut BTreeSet<String>) {
-    match reference {
-        Reference::Parameter(name) => {
-            names.insert(name.clone());
-        }
-        Reference::Join(parts) => {
-            parts.iter().filter_map(Reference::from_value).for_each(|part| collect_parameter_names(&part, names))
-        }
-        Reference::Output { .. } | Reference::Item(_) => {}
     }
 }

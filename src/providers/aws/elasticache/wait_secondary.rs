@@ -3,15 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde_json::Value;
-
 use super::ElasticacheWaitSecondary;
 use super::membership::{Membership, fetch_datastore};
 use crate::aws::PHASE_TIMEOUT;
-use crate::sdk::action::phases::{call_deadline, refuse_read_only};
+use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::Clients;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use model::{Applied, Observed, Verified};
+use model::{Observed, Verified};
 
 pub(super) struct WaitSecondary {
     pub params: ElasticacheWaitSecondary,
@@ -25,10 +23,6 @@ impl TryAction for WaitSecondary {
             Verified::NotYet { evidence } | Verified::Lost { reason: evidence } => Observed::InProgress { evidence },
             Verified::Failed { reason } => Observed::Impossible { reason },
         })
-    }
-
-    async fn try_apply(&self, _context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        Ok(refuse_read_only())
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {

@@ -6,32 +6,13 @@ use aws_sdk_rds::Client;
 use aws_sdk_rds::types::DbInstance;
 
 use crate::aws;
+use crate::sdk::clients::reader::all_pages;
 use crate::sdk::clients::{Clients, Failure, LimitedApi};
-
-/// Maximum number of pages that are read of one list, at 100 entries each. The default quotas need one.
-const MAX_PAGES: usize = 10;
 
 /// An RDS Proxy, and the identifier of one instance that it sends clients to.
 pub(crate) struct ProxyTarget {
     pub proxy: String,
     pub instance: String,
-}
-
-/// Reads all pages of a list. `fetch` takes a marker, and returns the entries and the next marker.
-pub(super) async fn all_pages<T, F>(fetch: impl Fn(Option<String>) -> F) -> Result<Vec<T>, Failure>
-where
-    F: Future<Output = Result<(Option<Vec<T>>, Option<String>), Failure>>,
-{
-    let (mut entries, mut marker) = (Vec::new(), None);
-    for _ in 0..MAX_PAGES {
-        let (page, next) = fetch(marker).await?;
-        entries.extend(page.unwrap_or_default());
-        marker = next.filter(|marker| !marker.is_empty());
-        if marker.is_none() {
-            return Ok(entries);
-        }
-    }
-    Err(Failure::refused(format!("a list of RDS has more than {MAX_PAGES} pages")))
 }
 
 /// Lists the targets of all proxies of a region.

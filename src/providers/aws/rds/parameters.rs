@@ -5,10 +5,10 @@ use std::time::Instant;
 use aws_sdk_rds::Client;
 use aws_sdk_rds::types::{DbInstance, Parameter};
 
-use super::dependents::all_pages;
 use super::differences::settings;
 use super::placement::Placement;
 use crate::aws;
+use crate::sdk::clients::reader::all_pages;
 use crate::sdk::clients::{Clients, Failure, LimitedApi};
 use crate::sdk::readiness::description::{Description, Difference, Harm, Impact, Property};
 

@@ -2,13 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
-
 use super::cluster::Cluster;
-use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only};
+use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
 use crate::sdk::clients::Failure;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use model::{Applied, Observed, Verified};
+use model::{Observed, Verified};
 
 /// A condition in a cluster that a read-only action waits for.
 pub(crate) trait ClusterCheck: Send + Sync {
@@ -29,10 +27,6 @@ impl<L: ClusterCheck> TryAction for ReadOnly<L> {
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         self.try_verify(context).await.map(as_observed)
-    }
-
-    async fn try_apply(&self, _context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        Ok(refuse_read_only())
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {

@@ -2,15 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
-
 use crate::mysql::client::resume;
 use crate::mysql::server::layout::require_gtids;
 use crate::mysql::server::state::MysqlState;
 use crate::mysql::settings::MysqlCatchUp;
-use crate::sdk::action::phases::refuse_read_only;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use model::{Applied, Observed, Verified};
+use model::{Observed, Verified};
 
 /// The time in which a replica that is close reaches its source's position.
 const MAX_LAG: Duration = Duration::from_millis(500);
@@ -22,10 +19,6 @@ pub(crate) struct CatchUp(pub(crate) MysqlCatchUp);
 impl TryAction for CatchUp {
     async fn try_observe(&self, _context: &ActionContext) -> ActionResult<Observed> {
         Ok(Observed::InProgress { evidence: "comparing the GTIDs".into() })
-    }
-
-    async fn try_apply(&self, _context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        Ok(refuse_read_only())
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {

@@ -1,7 +1,5 @@
 //! `mysql.verify_write`.
 
-use serde_json::Value;
-
 use crate::mysql::actions::readiness::filter_problem;
 use crate::mysql::client::connect;
 use crate::mysql::server::layout::require_gtids;
@@ -9,11 +7,10 @@ use crate::mysql::server::privileges::{self, Need};
 use crate::mysql::server::read_only::prove_writable;
 use crate::mysql::server::state::MysqlState;
 use crate::mysql::settings::MysqlVerifyWrite;
-use crate::sdk::action::phases::refuse_read_only;
 use crate::sdk::readiness::database::Question;
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionResult, ReadyContext, TryAction};
-use model::{Applied, Aspect, Finding, Observed, Verified};
+use model::{Aspect, Finding, Observed, Verified};
 
 /// Polls until a server accepts a write.
 pub(crate) struct VerifyWrite(pub(crate) MysqlVerifyWrite);
@@ -43,10 +40,6 @@ impl TryAction for VerifyWrite {
 
     async fn try_observe(&self, _context: &ActionContext) -> ActionResult<Observed> {
         Ok(Observed::InProgress { evidence: "testing a write".into() })
-    }
-
-    async fn try_apply(&self, _context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        Ok(refuse_read_only())
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {

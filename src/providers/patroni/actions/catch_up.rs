@@ -3,17 +3,15 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use serde_json::Value;
-
 use crate::patroni::client::Client;
 use crate::patroni::settings::PatroniCatchUp;
 use crate::postgres::client::{Session, parse_count};
 use crate::postgres::replication::checkpoint::shorten_restart;
 use crate::postgres::reprotect::catch_up::wait_for_standby;
-use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only};
+use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use model::{Applied, Observed, Verified};
+use model::{Observed, Verified};
 
 const REPLAY_QUERY: &str = "SELECT system_identifier::text, (pg_last_wal_replay_lsn() - '0/0'::pg_lsn)::text, \
     (redo_lsn - '0/0'::pg_lsn)::text, extract(epoch FROM pg_last_xact_replay_timestamp())::text \
@@ -69,10 +67,6 @@ impl CatchUp {
 impl TryAction for CatchUp {
     async fn try_observe(&self, _context: &ActionContext) -> ActionResult<Observed> {
         Ok(Observed::InProgress { evidence: "comparing the WAL positions".into() })
-    }
-
-    async fn try_apply(&self, _context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        Ok(refuse_read_only())
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {

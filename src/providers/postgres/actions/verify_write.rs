@@ -3,17 +3,15 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
-
 use crate::postgres::PostgresVerifyWrite;
 use crate::postgres::client::{Session, connect};
 use crate::postgres::quote::{quote_identifier, quote_literal, quote_table};
 use crate::postgres::settings::is_table_name;
-use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only};
+use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
 use crate::sdk::clients::Failure;
 use crate::sdk::config::SecretText;
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
-use model::{Applied, Observed, Verified};
+use model::{Observed, Verified};
 
 /// Time after which the test commit counts as hanging.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -129,10 +127,6 @@ impl VerifyWrite {
 impl TryAction for VerifyWrite {
     async fn try_observe(&self, _context: &ActionContext) -> ActionResult<Observed> {
         Ok(Observed::InProgress { evidence: "checking whether it accepts writes".into() })
-    }
-
-    async fn try_apply(&self, _context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        Ok(refuse_read_only())
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {

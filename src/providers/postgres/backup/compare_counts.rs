@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use serde_json::Value;
 
 use super::row_counts::{CountSnapshot, Counts, count_rows, newest_snapshot};
 use crate::postgres::PostgresCompareCounts;
-use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only, run_blocking, single_output};
+use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, run_blocking, single_output};
 use crate::sdk::clients::Failure;
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
-use model::{Applied, Observed, Verified, parse_time};
+use model::{Observed, Verified, parse_time};
 
 /// Timeout for counting all tables, which scans each of them completely.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(300);
@@ -119,10 +118,6 @@ impl TryAction for CompareCounts {
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let CountSnapshot { at, counts } = self.expected_counts(context).await?;
         Ok(Observed::InProgress { evidence: format!("counting {} tables{}", counts.len(), format_as_of(at)) })
-    }
-
-    async fn try_apply(&self, _context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        Ok(refuse_read_only())
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {

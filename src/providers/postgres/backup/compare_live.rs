@@ -4,17 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::lineage::check_same_history;
 use super::progress::USER_RELATIONS;
 use super::settings::PostgresCompareLive;
 use crate::postgres::client::connect;
-use crate::sdk::action::phases::{call_deadline, refuse_read_only, single_output};
+use crate::sdk::action::phases::{call_deadline, single_output};
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::config::SecretText;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use model::{Applied, Observed, Verified};
+use model::{Observed, Verified};
 
 /// The time for exact counts, smallest tables first. The rest is estimated: the service may be down meanwhile.
 const COUNT_TIME: Duration = Duration::from_secs(3);
@@ -103,10 +102,6 @@ fn format_differences(copy: &Tables, live: &Tables) -> String {
 impl TryAction for CompareLive {
     async fn try_observe(&self, _context: &ActionContext) -> ActionResult<Observed> {
         Ok(Observed::InProgress { evidence: "counting the rows of both databases".into() })
-    }
-
-    async fn try_apply(&self, _context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        Ok(refuse_read_only())
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {

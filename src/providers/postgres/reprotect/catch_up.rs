@@ -2,18 +2,16 @@
 
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
-
 use super::fence_test::TestClient;
 use super::settings::PostgresCatchUp;
 use crate::postgres::client::{Session, connect, resume};
 use crate::postgres::replication::checkpoint::shorten_restart;
 use crate::postgres::replication::held::{FinalPosition, LINEAGE_QUERY, is_guarded};
 use crate::postgres::replication::synchronous::StandbyNames;
-use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only};
+use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
 use crate::sdk::clients::Failure;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use model::{Applied, Observed, Verified};
+use model::{Observed, Verified};
 
 /// The time in which a standby that is close reaches its primary's position.
 const MAX_LAG: Duration = Duration::from_millis(500);
@@ -171,10 +169,6 @@ impl CatchUp {
 impl TryAction for CatchUp {
     async fn try_observe(&self, _context: &ActionContext) -> ActionResult<Observed> {
         Ok(Observed::InProgress { evidence: "comparing the WAL positions".into() })
-    }
-
-    async fn try_apply(&self, _context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        Ok(refuse_read_only())
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {

@@ -2,14 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
-
 use super::history::History;
 use super::settings::RedisCatchUp;
 use crate::redis::client::resume;
-use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only};
+use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use model::{Applied, Observed, Verified};
+use model::{Observed, Verified};
 
 /// The time in which a replica that is close reaches its master's position.
 const MAX_LAG: Duration = Duration::from_millis(500);
@@ -21,10 +19,6 @@ pub(crate) struct CatchUp(pub(crate) RedisCatchUp);
 impl TryAction for CatchUp {
     async fn try_observe(&self, _context: &ActionContext) -> ActionResult<Observed> {
         Ok(Observed::InProgress { evidence: "comparing the replication offsets".into() })
-    }
-
-    async fn try_apply(&self, _context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        Ok(refuse_read_only())
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {

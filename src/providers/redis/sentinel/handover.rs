@@ -14,7 +14,7 @@ use crate::redis::readiness::Check;
 use crate::redis::reprotect::settings::{RedisCatchUp, RedisFence};
 use crate::redis::reprotect::{catch_up, fence};
 use crate::sdk::action::parameters::display_url;
-use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only};
+use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
 use crate::sdk::clients::Failure;
 use crate::sdk::config::SecretText;
 use crate::sdk::readiness::database::{Question, ask};
@@ -117,10 +117,6 @@ pub(super) struct CatchUp(pub(super) SentinelCatchUp);
 impl TryAction for CatchUp {
     async fn try_observe(&self, _context: &ActionContext) -> ActionResult<Observed> {
         Ok(Observed::InProgress { evidence: "comparing the replication offsets".into() })
-    }
-
-    async fn try_apply(&self, _context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        Ok(refuse_read_only())
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {

@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::sdk::failure::Failure;
-use crate::sdk::traits::ActionContext;
+use crate::sdk::traits::{ActionContext, IS_READ_ONLY};
+
 use model::{Applied, HumanDuration, Observed, Outputs, Verified};
 
 /// Timeout of a read.
@@ -36,7 +37,7 @@ pub async fn run_blocking<T: Send + 'static>(
 
 /// Returns the result of `apply` for a read-only action. The engine never calls it.
 pub fn refuse_read_only() -> Applied {
-    Applied::Refused { reason: "this action is read-only: there is nothing to apply".into(), again: false }
+    Applied::Refused { reason: IS_READ_ONLY.into(), again: false }
 }
 
 /// Maximum length of an output value.

@@ -14,6 +14,7 @@ use crate::sdk::config::SecretText;
 use crate::sdk::sync::lock;
 use model::{Applied, Blocker, Epoch, Finding, Observed, RunId, StepName, Verified};
 
+pub(crate) const IS_READ_ONLY: &str = "this action is read-only: there is nothing to apply";
 pub(super) const CANNOT_BE_UNDONE: &str = "this action cannot be undone";
 pub(super) const DEFAULT_VERIFY_INTERVAL: Duration = Duration::from_millis(250);
 

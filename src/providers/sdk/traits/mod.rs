@@ -15,6 +15,7 @@ mod permit;
 mod probe;
 mod try_action;
 
+pub(crate) use action::IS_READ_ONLY;
 pub use action::{Action, ActionContext, ReadyContext, ReadyLimits, fenced_message};
 pub(crate) use any::scrubbed;
 pub use any::{AnyAction, AnyNotifier, AnyProbe};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use serde_json::Value;
 
-use super::action::{Action, ActionContext, CANNOT_BE_UNDONE, DEFAULT_VERIFY_INTERVAL, ReadyContext};
+use super::action::{Action, ActionContext, CANNOT_BE_UNDONE, DEFAULT_VERIFY_INTERVAL, IS_READ_ONLY, ReadyContext};
 use super::authority::Denied;
 use super::error::ActionError;
 use super::partial;
@@ -24,8 +24,14 @@ pub trait TryAction: Send + Sync {
     /// See [`Action::observe`].
     fn try_observe(&self, context: &ActionContext) -> impl Future<Output = ActionResult<Observed>> + Send;
 
-    /// See [`Action::apply`].
-    fn try_apply(&self, context: &ActionContext, before: &Value) -> impl Future<Output = ActionResult<Applied>> + Send;
+    /// See [`Action::apply`]. A read-only action needs none, because the engine never calls it.
+    fn try_apply(
+        &self,
+        _context: &ActionContext,
+        _before: &Value,
+    ) -> impl Future<Output = ActionResult<Applied>> + Send {
+        ready(Ok(Applied::Refused { reason: IS_READ_ONLY.into(), again: false }))
+    }
 
     /// See [`Action::verify`].
     fn try_verify(&self, context: &ActionContext) -> impl Future<Output = ActionResult<Verified>> + Send;

@@ -4,17 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use serde_json::Value;
 
 use crate::aws::PHASE_TIMEOUT;
 use crate::aws::cloudwatch::replica_lag::LagMetric;
 use crate::aws::rds::RdsWaitReplica;
 use crate::aws::rds::api::fetch_instance;
 use crate::aws::rds::status::{Replication, is_same_instance, replication_source};
-use crate::sdk::action::phases::{call_deadline, refuse_read_only};
+use crate::sdk::action::phases::call_deadline;
 use crate::sdk::clients::Clients;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use model::{Applied, Observed, Verified};
+use model::{Observed, Verified};
 
 pub(crate) struct WaitReplica {
     pub params: RdsWaitReplica,
@@ -46,10 +45,6 @@ impl TryAction for WaitReplica {
             Some(Verified::Failed { reason }) => Observed::Impossible { reason },
             _ => Observed::InProgress { evidence: format!("{} is a replica", self.params.instance) },
         })
-    }
-
-    async fn try_apply(&self, _context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        Ok(refuse_read_only())
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {

@@ -48,21 +48,40 @@ impl Batch {
         self.first(self.leading)
     }
 
-    /// Reads all pages of a list. `fetch` takes a marker, and returns the entries and the next marker.
+    /// Like [`all_pages`], and waits for the rate limit before each further page.
     pub(crate) async fn all_pages<T, F>(&self, fetch: impl Fn(Option<String>) -> F) -> Result<Vec<T>, Failure>
     where
-        F: Future<Output = Result<(Option<Vec<T>>, Option<String>), Failure>>,
+        F: Future<Output = Result<Page<T>, Failure>>,
     {
-        let (mut entries, mut marker) = (Vec::new(), None);
-        for _ in 0..MAX_PAGES {
-            let (page, next) = fetch(marker).await?;
-            entries.extend(page.unwrap_or_default());
-            marker = next.filter(|marker| !marker.is_empty());
-            if marker.is_none() {
-                return Ok(entries);
+        let paced = move |marker: Option<String>| {
+            let (is_first, page) = (marker.is_none(), fetch(marker));
+            async move {
+                if !is_first {
+                    self.budget.wait_as(self.priority, self.deadline).await?;
+                }
+                page.await
             }
-            self.budget.wait_as(self.priority, self.deadline).await?;
-        }
-        Err(Failure::refused(format!("a list has more than {MAX_PAGES} pages")))
+        };
+        all_pages(paced).await
     }
+}
+
+/// The entries of one page of a list, and the marker of the next page.
+type Page<T> = (Option<Vec<T>>, Option<String>);
+
+/// Reads all pages of a list. `fetch` takes the marker of a page.
+pub(crate) async fn all_pages<T, F>(fetch: impl Fn(Option<String>) -> F) -> Result<Vec<T>, Failure>
+where
+    F: Future<Output = Result<Page<T>, Failure>>,
+{
+    let (mut entries, mut marker) = (Vec::new(), None);
+    for _ in 0..MAX_PAGES {
+        let (page, next) = fetch(marker).await?;
+        entries.extend(page.unwrap_or_default());
+        marker = next.filter(|marker| !marker.is_empty());
+        if marker.is_none() {
+            return Ok(entries);
+        }
+    }
+    Err(Failure::refused(format!("a list has more than {MAX_PAGES} pages")))
 }

@@ -26,7 +26,7 @@ use crate::sdk::failure::{Failure, FailureKind};
 use crate::sdk::prober::distance;
 use crate::sdk::sync::lock;
 
-pub(crate) use self::batch::{Answers, Batch};
+pub(crate) use self::batch::{Answers, Batch, all_pages};
 
 /// Timeout of a call. Each caller stops waiting at its own deadline.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(20);
