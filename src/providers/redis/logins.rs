@@ -20,6 +20,33 @@ const NEUTRAL_WORDS: [&str; 4] = ["sanitize-payload", "skip-sanitize-payload", "
 const MONITORING: [&str; 10] =
     ["info", "role", "config", "client", "acl", "module", "slowlog", "latency", "pubsub", "subscribe"];
 
+/// What a monitor may be granted beside those: commands that write nothing. Exporters use `eval` for read-only scripts.
+const READING: [&str; 23] = [
+    "@connection",
+    "@read",
+    "ping",
+    "auth",
+    "hello",
+    "select",
+    "command",
+    "memory",
+    "cluster",
+    "dbsize",
+    "time",
+    "scan",
+    "type",
+    "get",
+    "strlen",
+    "llen",
+    "hlen",
+    "scard",
+    "zcard",
+    "xlen",
+    "xinfo",
+    "pfcount",
+    "eval",
+];
+
 /// A user that is switched on, and that has a password or needs none.
 struct User {
     /// Empty if it needs no password.
@@ -28,6 +55,13 @@ struct User {
 }
 
 impl User {
+    /// True if it may read `INFO`, and was granted nothing that a worker needs.
+    fn can_only_monitor(&self) -> bool {
+        let mut granted = self.rights.iter().filter_map(|word| word.strip_prefix('+')?.split('|').next());
+        granted.clone().any(|command| command == "info")
+            && granted.all(|command| MONITORING.contains(&command) || READING.contains(&command))
+    }
+
     fn has_rights_of(&self, other: &Self) -> bool {
         let has = |word: &str| self.rights.iter().any(|own| own == word);
         let has_all = has("+@all") && has("~*") && self.rights.iter().all(|word| !word.starts_with('-'));
@@ -131,11 +165,7 @@ fn compare(master: &Users, replica: &Users, seen: &[Client]) -> Vec<Objection> {
         let is_seen = sessions().next().is_some();
         let certain = if is_seen { Mismatch::refusal } else { Mismatch::doubt };
         // Such as the exporter on each machine, whose password is in a file there. It may connect only for a moment.
-        let has = |word: &str| own.rights.iter().any(|own| own == word);
-        let is_monitor = sessions().all(|client| client.origin.is_local())
-            && (is_seen || has("+info"))
-            && !has("+@all")
-            && !has("+@write");
+        let is_monitor = sessions().all(|client| client.origin.is_local()) && own.can_only_monitor();
         let is_counterpart = |(other_name, other): (&String, &User)| {
             (other_name == name || !master.contains_key(other_name)) && other.rights == own.rights
         };
@@ -151,6 +181,10 @@ fn compare(master: &Users, replica: &Users, seen: &[Client]) -> Vec<Objection> {
             let doubt =
                 Mismatch::Password.doubt(name, format!("user {name} lacks one of its passwords on the standby"));
             Some(Objection { name: format!("second {}", doubt.name), ..doubt })
+        } else if name == "default" && other.hashes.is_empty() && !own.hashes.is_empty() {
+            // `AUTH` without a user name is an error on a server that has no password.
+            let text = "the standby has no `requirepass`, so it refuses clients that send only a password";
+            Some(Mismatch::Password.doubt(name, text.to_owned()))
         } else if !other.has_rights_of(own) {
             let (own, other) = (own.rights.join(" "), other.rights.join(" "));
             Some(Mismatch::Rights.doubt(name, format!("user {name} has `{own}`, and `{other}` there")))
@@ -186,6 +220,9 @@ mod tests {
             ("east on #a -@all +info", "west on #b -@all +info", None),
             ("east on #a -@all +info", "east on #b -@all +info", None),
             ("east on #a -@all +info", "west on #b -@all +ping", broken),
+            ("east on #a -@all +info +set", "east on #b -@all +info +set", broken),
+            ("east on #a -@all +get", "east on #b -@all +get", broken),
+            ("default on #a ~* +@all", "default on nopass ~* +@all", not_proved),
         ] {
             let users = |rule: &str| parse_user(&format!("user {rule}")).into_iter().collect();
             let objections = compare(&users(own), &users(other), &seen);

@@ -1,6 +1,6 @@
 //! "Protected" is proved: whatever is changed, the service survives the loss of its region, or the change was named.
 
-use std::time::Instant;
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, ensure};
 use providers::postgres::client::connect;
@@ -238,6 +238,14 @@ async fn routine_work_leaves_a_plain_yes_and_a_foreign_server_in_the_region_does
         append(1, file, line).await?;
         expect_plain_yes(&testbed).await?;
     }
+
+    // The rules were edited after the last reload.
+    let rules = sql(&testbed, 1, &["SHOW hba_file"]).await?;
+    let file = std::fs::File::options().append(true).open(rules)?;
+    file.set_modified(SystemTime::now() + Duration::from_secs(3600))?;
+    expect_claim(&testbed, "pg_hba.conf as it is now: run `SELECT pg_reload_conf()`").await?;
+    file.set_modified(SystemTime::UNIX_EPOCH)?;
+    expect_plain_yes(&testbed).await?;
 
     let create = "CREATE SERVER ledger FOREIGN DATA WRAPPER postgres_fdw OPTIONS (host 'ledger.shop.example')";
     sql(&testbed, 0, &["CREATE EXTENSION postgres_fdw", create]).await?;

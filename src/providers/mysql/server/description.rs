@@ -80,6 +80,9 @@ const SETTINGS: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name NOT REGEXP \
 /// Noon in winter and in summer, because one zone has many names.
 const OFFSETS: &str = "SELECT CONCAT(TIME(CONVERT_TZ('2025-01-15 12:00', '+00:00', @@GLOBAL.time_zone)), ' and ', \
     TIME(CONVERT_TZ('2025-07-15 12:00', '+00:00', @@GLOBAL.time_zone)), ' at noon UTC')";
+/// Has a row if the server knows time zones by name. Their tables are often loaded before the replication is set up.
+const NAMED_ZONES: &str = "SELECT 'the table of named time zones' FROM DUAL \
+    WHERE CONVERT_TZ('2025-01-15 12:00', '+00:00', 'Europe/Berlin') IS NOT NULL";
 /// The storage engines and the methods of logging in that were installed from a library.
 const PLUGINS: &str = "SELECT PLUGIN_NAME FROM information_schema.PLUGINS WHERE PLUGIN_STATUS = 'ACTIVE' \
     AND PLUGIN_TYPE IN ('STORAGE ENGINE', 'AUTHENTICATION') AND PLUGIN_LIBRARY IS NOT NULL";
@@ -96,6 +99,7 @@ pub(crate) async fn describe(session: &mut Session) -> Result<Description, Failu
         });
     }
     properties.extend(session.query(OFFSETS).await?.iter().map(|row| Property::new(TIME_ZONE, row.first())));
+    properties.extend(session.query(NAMED_ZONES).await?.iter().map(|row| Property::present(row.first().to_owned())));
     let plugins = session.query(PLUGINS).await?;
     properties.extend(plugins.iter().map(|row| Property::present(format!("{PLUGIN}{}", row.first()))));
     Ok(properties.into())

@@ -34,6 +34,9 @@ struct Account {
     /// What it requires of TLS.
     tls: String,
     is_locked: bool,
+    /// It may see all sessions, and has no global right to write.
+    is_monitor: bool,
+    is_administrator: bool,
 }
 
 impl Account {
@@ -69,33 +72,40 @@ impl Account {
         self.host != "localhost" && !self.network().is_some_and(|network| network.address.is_loopback())
     }
 
+    fn missing_on_standby(&self) -> Objection {
+        let Self { user, host, .. } = self;
+        Mismatch::Missing.doubt(user, format!("the standby lacks the account {user}@{host}"))
+    }
+
     fn only_from_lost_network(&self) -> Objection {
         let Self { user, host, .. } = self;
         Mismatch::Subnet.doubt(
             user,
-            format!("the standby admits {user} only from {host}, the primary's network: add an account for its own"),
+            format!("{user} logs in from {host}, the primary's network: add an account for a subnet of the standby"),
         )
     }
 
-    /// Compares it with the primary's account of a client.
-    fn objection(&self, own: &Self, is_seen: bool) -> Option<Objection> {
+    /// Compares its password with that of an account on the primary.
+    fn password_objection(&self, own: &Self, is_certain: bool) -> Option<Objection> {
         let user = &own.user;
         let has_other_password = (&self.plugin, &self.digest) != (&own.plugin, &own.digest);
-        if has_other_password && is_seen && self.plugin == UNSALTED && own.plugin == UNSALTED {
+        if has_other_password && is_certain && self.plugin == UNSALTED && own.plugin == UNSALTED {
             Some(Mismatch::Password.refusal(user, format!("{user} has another password there")))
         } else if has_other_password {
             Some(Mismatch::Password.doubt(
                 user,
                 format!("the password of {user} has another hash on the standby: set it on the primary again"),
             ))
-        } else if (&self.rights, &self.tls) != (&own.rights, &own.tls) {
-            Some(Mismatch::Rights.doubt(
-                user,
-                format!("{user} has other privileges or requirements on the standby: compare `SHOW GRANTS`"),
-            ))
         } else {
             None
         }
+    }
+
+    /// Compares its privileges with those of an account on the primary.
+    fn rights_objection(&self, own: &Self) -> Option<Objection> {
+        let user = &own.user;
+        let text = format!("{user} has other privileges or requirements on the standby: compare `SHOW GRANTS`");
+        ((&self.rights, &self.tls) != (&own.rights, &own.tls)).then(|| Mismatch::Rights.doubt(user, text))
     }
 }
 
@@ -134,6 +144,8 @@ impl ServerAccounts {
                 digest: row.text("digest").to_owned(),
                 rights: grants.effective(user, host),
                 tls: row.text("ssl_type").to_owned(),
+                is_monitor: row.text("process_priv") == "Y" && row.text("insert_priv") != "Y",
+                is_administrator: row.text("super_priv") == "Y",
                 is_locked: row.text("account_locked") == "Y"
                     || row.text("password_expired") == "Y"
                     || locked.iter().any(|own| own.first() == format!("{user}@{host}")),
@@ -186,9 +198,17 @@ fn compare(primary: &ServerAccounts, standby: &ServerAccounts, seen: &[Client]) 
     let of_client = |Client { user, origin, .. }: &Client| {
         let own = primary.account_for(user, origin)?;
         match admission(origin, (&primary.site, &standby.site), |origin| standby.account_for(user, origin)) {
-            // A local account's password is in a file on its own machine.
-            Admission::By(other) if !own.is_remote() && !other.is_remote() => None,
-            Admission::By(other) => other.objection(own, true),
+            // Each machine may have a password of its own for a local account. That is usual for these two kinds.
+            Admission::By(other) if !own.is_remote() && !other.is_remote() && own.is_administrator => None,
+            Admission::By(other) if !own.is_remote() && !other.is_remote() && own.is_monitor => {
+                other.rights_objection(own)
+            }
+            Admission::By(other) => {
+                // Each region's application may have an account of its own. The primary then has the other one too.
+                let same = primary.usable_accounts().find(|same| same.user == other.user && same.host == other.host);
+                let is_certain = own.is_remote() || other.is_remote();
+                other.password_objection(same.unwrap_or(own), is_certain).or_else(|| other.rights_objection(own))
+            }
             Admission::OnlyFromLostNetwork => Some(own.only_from_lost_network()),
             Admission::Refused if !own.is_remote() && has_counterpart(own) => None,
             Admission::Refused => Some(
@@ -200,9 +220,7 @@ fn compare(primary: &ServerAccounts, standby: &ServerAccounts, seen: &[Client]) 
         let others: Vec<_> =
             standby.usable_accounts().filter(|other| other.user == own.user && other.is_remote()).collect();
         if others.is_empty() {
-            return Some(
-                Mismatch::Missing.doubt(&own.user, format!("the standby lacks the account {}@{}", own.user, own.host)),
-            );
+            return Some(own.missing_on_standby());
         }
         let sites = (&primary.site, &standby.site);
         if own.network().is_some_and(|network| network.is_only_of_primary(sites)) {
@@ -212,10 +230,19 @@ fn compare(primary: &ServerAccounts, standby: &ServerAccounts, seen: &[Client]) 
                 return Some(own.only_from_lost_network());
             }
         }
-        let objections: Option<Vec<Objection>> = others.iter().map(|other| other.objection(own, false)).collect();
-        objections?.pop()
+        let objection = |other: &&Account| other.password_objection(own, false).or_else(|| other.rights_objection(own));
+        others.iter().map(objection).collect::<Option<Vec<_>>>()?.pop()
     };
-    let unseen = primary.usable_accounts().filter(|own| own.is_remote()).filter_map(of_account);
+    // Such as that of a nightly job. Packages make administrators under names of their own.
+    let of_local_account = |own: &Account| match standby.account_for(&own.user, &Origin::Socket) {
+        _ if own.is_administrator => None,
+        Some(other) => other.rights_objection(own),
+        None if has_counterpart(own) => None,
+        None => Some(own.missing_on_standby()),
+    };
+    let unseen = primary
+        .usable_accounts()
+        .filter_map(|own| if own.is_remote() { of_account(own) } else { of_local_account(own) });
     seen.iter().filter_map(of_client).chain(unseen).collect()
 }
 
@@ -251,6 +278,44 @@ mod tests {
             // A login that was never seen gets the same objections, and none of them breaks the claim.
             let unseen = compare(&primary, &standby, &[]);
             assert_eq!(unseen.first().map(|own| own.harm.is_some()), expected.and(not_proved), "{host}: {unseen:?}");
+        }
+    }
+
+    #[test]
+    fn local_accounts_count_and_each_region_may_have_its_own_password() {
+        // Each account is `host password rights`.
+        let server = |address: &str, accounts: &str| {
+            let account = |text: &str| {
+                let [host, digest, rights] = text.split(' ').collect::<Vec<_>>()[..] else { panic!("{text}") };
+                Account {
+                    user: "web".into(),
+                    host: host.into(),
+                    plugin: UNSALTED.into(),
+                    digest: digest.into(),
+                    rights: vec![rights.into()],
+                    is_monitor: rights == "process",
+                    is_administrator: rights == "super",
+                    ..Account::default()
+                }
+            };
+            ServerAccounts::new(address.parse().ok(), accounts.split_terminator("; ").map(account).collect())
+        };
+        let (local, remote) = (Some(Origin::Socket), Some(Origin::Address([10, 1, 7, 7].into())));
+        for (origin, own, other, expected) in [
+            (&local, "localhost a write", "localhost a read", Some("rights of web")),
+            (&local, "localhost a write", "localhost b write", Some("password of web")),
+            (&local, "localhost a process", "localhost b process", None),
+            (&None, "localhost a write", "", Some("login web")),
+            (&None, "localhost a write", "localhost a read", Some("rights of web")),
+            (&None, "localhost a super", "", None),
+            (&remote, "10.1.% a write; 10.2.% b write", "10.1.% a write; 10.2.% b write", None),
+            (&remote, "10.1.% a write; 10.2.% b write", "10.1.% a write; 10.2.% a write", Some("password of web")),
+            (&remote, "10.1.% a write; 10.2.% b read", "10.1.% a write; 10.2.% b read", Some("rights of web")),
+        ] {
+            let client = |origin| Client { user: "web".into(), database: String::new(), origin, uses_tls: false };
+            let seen = origin.clone().map(client);
+            let objections = compare(&server("10.1.0.1", own), &server("10.2.0.1", other), seen.as_slice());
+            assert_eq!(objections.first().map(|own| own.name.as_str()), expected, "{own}, {other}");
         }
     }
 }

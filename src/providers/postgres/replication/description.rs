@@ -76,6 +76,13 @@ const OLD_USER_MAPS: &str = r"SELECT 'the user map ' || words[1] AS name, false 
     string_agg(words[2] || ' ' || words[3], ', ' ORDER BY words[2], words[3]) AS value
     FROM regexp_matches(concat(pg_read_file(current_setting('ident_file'), 0, 1000000, true)),
         '^[ \t]*([^#\s]+)[ \t]+(\S+)[ \t]+([^#\s]+)', 'gn') AS words GROUP BY words[1]";
+/// The authorities whose certificates log a client in, if a rule asks for one.
+const CLIENT_AUTHORITIES: &str = r"SELECT DISTINCT false AS is_secret, 'present' AS value, 'the authority ' ||
+    left(encode(sha256(decode(block[1], 'base64')), 'hex'), 8) || ' (SHA-256) in ssl_ca_file' AS name
+    FROM regexp_matches(pg_read_file(nullif(current_setting('ssl_ca_file'), ''), 0, 4000000, true),
+        '-----BEGIN CERTIFICATE-----([^-]*)-----END', 'g') AS block
+    WHERE EXISTS (SELECT FROM pg_hba_file_rules WHERE database <> '{replication}'
+        AND (auth_method = 'cert' OR options::text ~ 'clientcert'))";
 const AVAILABLE_EXTENSIONS: &str = "SELECT name::text FROM pg_available_extensions";
 /// The databases that are searched for an extension, the newest first.
 const DATABASES: &str = "SELECT datname::text FROM pg_database WHERE datallowconn ORDER BY oid DESC LIMIT 50";
@@ -107,13 +114,16 @@ async fn describe(session: &Session, deadline: Instant) -> Result<Description, F
     let mut description = Description::from(session.query_all_as_client::<Property>(&plain, deadline).await?);
     description.add("pg_file_settings, which takes a superuser,", session.query_all(&masked, deadline).await);
     description.add(TIME_ZONE, session.query_all(OFFSETS, deadline).await);
-    let (collations, custom, maps) = tokio::join!(
+    let (collations, custom, maps, authorities) = tokio::join!(
         query_either(session, [COLLATIONS, OLD_COLLATIONS], deadline),
         session.query_all(CUSTOM_SETTINGS, deadline),
-        query_either(session, [USER_MAPS, OLD_USER_MAPS], deadline)
+        query_either(session, [USER_MAPS, OLD_USER_MAPS], deadline),
+        session.query_all(CLIENT_AUTHORITIES, deadline)
     );
     description.add("the versions of the collations", collations);
-    for (what, read) in [("pg_file_settings, which takes a superuser,", custom), ("pg_ident.conf", maps)] {
+    for (what, read) in
+        [("pg_file_settings, which takes a superuser,", custom), ("pg_ident.conf", maps), ("ssl_ca_file", authorities)]
+    {
         description.add(what, read.map(|all| all.into_iter().map(Property::or_missing).collect()));
     }
     Ok(description)

@@ -38,6 +38,13 @@ const RULES: &str = "SELECT type AS kind, address, netmask, auth_method AS metho
     database || ARRAY(SELECT datname::text FROM pg_database, unnest(database) AS what \
         WHERE CASE left(what, 1) WHEN '/' THEN datname ~ substr(what, 2) ELSE false END) AS databases \
     FROM pg_hba_file_rules WHERE error IS NULL AND database <> '{replication}'";
+/// The files that the server has not loaded as they are now. The views show the files, and not what is in force. A file
+/// with an invalid rule is not loaded at all.
+const UNLOADED: &str = "SELECT setting FROM pg_settings \
+    WHERE name = 'hba_file' AND EXISTS (SELECT FROM pg_hba_file_rules WHERE type IS NULL) \
+    UNION SELECT setting FROM pg_settings WHERE CASE WHEN setting <> '' AND (name IN ('hba_file', 'ident_file') \
+        OR name IN ('ssl_cert_file', 'ssl_ca_file') AND current_setting('ssl')::bool) \
+    THEN (pg_stat_file(setting, true)).modification > pg_conf_load_time() END";
 const DATABASES: &str = "SELECT datname::text FROM pg_database WHERE datallowconn AND NOT datistemplate \
     ORDER BY oid DESC LIMIT 50";
 /// The methods that ask for the password which the server stores.
@@ -207,13 +214,22 @@ pub(super) async fn objections(
     seen: &[Client],
     deadline: Instant,
 ) -> Result<Vec<Objection>, Failure> {
-    let (own, other, roles, databases) = tokio::try_join!(
+    let (own, other, roles, databases, unloaded) = tokio::try_join!(
         LoginRules::fetch(primary, deadline),
         LoginRules::fetch(standby, deadline),
         primary.query_all(ROLES, deadline),
-        primary.query_column(DATABASES, deadline)
+        primary.query_column(DATABASES, deadline),
+        standby.query_column(UNLOADED, deadline)
     )?;
-    Ok(Pair { primary: own, standby: other, roles, databases }.objections(seen))
+    let mut objections = Pair { primary: own, standby: other, roles, databases }.objections(seen);
+    if !unloaded.is_empty() {
+        let text = format!(
+            "the standby has not loaded {} as it is now: run `SELECT pg_reload_conf()` there, and read its log",
+            unloaded.join(" and ")
+        );
+        objections.push(Objection { name: "reload".to_owned(), harm: None, text });
+    }
+    Ok(objections)
 }
 
 struct Pair {
@@ -290,7 +306,7 @@ impl Pair {
             }
             Admission::OnlyFromLostNetwork => Some(Mismatch::Subnet.doubt(
                 user,
-                format!("the standby's pg_hba.conf admits {who}, only from the primary's network: add its own"),
+                format!("the standby's pg_hba.conf admits {who}, only from the primary's network or from single machines: add its own subnet"),
             )),
             Admission::Refused if origin.is_local() && self.has_counterpart(role) => None,
             Admission::Refused => {

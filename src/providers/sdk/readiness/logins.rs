@@ -257,7 +257,7 @@ pub(crate) struct Site {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Admission<Rule> {
     By(Rule),
-    /// Only from its present address, which seems to lie in the primary's region.
+    /// Only from its present address, which seems to lie in the primary's region, or from a machine that may be another's.
     OnlyFromLostNetwork,
     Refused,
 }
@@ -267,7 +267,8 @@ pub(crate) enum Admission<Rule> {
 /// Nothing says in which region an address lies. One that shares more leading bits with the primary than with the standby
 /// is taken to be lost with it. Its successor has an address that nobody knows yet, so any network counts that is nearer
 /// to the standby. Each region may list its own subnets, so a subnet also counts that the standby names in place of the
-/// client's. One that it names beside it, or a single machine elsewhere, is for somebody else, such as an administrator.
+/// client's. One that it names beside it, or a single machine elsewhere, is for somebody else, such as an administrator. A
+/// single machine beside the standby counts only if the primary lists the client by itself too: it may be a bastion.
 pub(crate) fn admission<Rule>(
     origin: &Origin,
     (primary, standby): (&Site, &Site),
@@ -295,11 +296,16 @@ pub(crate) fn admission<Rule>(
             is_own && network.is_subnet() && !is_admitted_where_it_is
         }
     };
-    let mut candidates = Vec::from_iter(if is_lost { standby.address } else { Some(*address) });
-    candidates.extend(standby.networks.iter().filter(is_successor).map(|network| network.address));
-    match candidates.into_iter().find_map(|candidate| rule_for(&Origin::Address(candidate))) {
+    let is_listed_alone = primary.networks.iter().any(|network| !network.is_subnet() && network.contains(*address));
+    let (successors, machines): (Vec<&Network>, Vec<&Network>) =
+        standby.networks.iter().filter(is_successor).partition(|network| network.is_subnet() || is_listed_alone);
+    let rule_at = |address: IpAddr| rule_for(&Origin::Address(address));
+    let expected_at = if is_lost { standby.address } else { Some(*address) };
+    match expected_at.into_iter().chain(successors.iter().map(|network| network.address)).find_map(rule_at) {
         Some(rule) => Admission::By(rule),
-        None if is_admitted_where_it_is => Admission::OnlyFromLostNetwork,
+        None if is_admitted_where_it_is || machines.iter().any(|machine| rule_at(machine.address).is_some()) => {
+            Admission::OnlyFromLostNetwork
+        }
         None => Admission::Refused,
     }
 }
@@ -366,6 +372,9 @@ mod tests {
             ("10.1.1.7", "10.1.1.0/24", "10.1.1.0/24 192.168.0.0/24", Admission::OnlyFromLostNetwork),
             ("10.1.1.7", "10.1.1.0/24", "10.1.1.0/24 10.2.7.0/24", Admission::By(())),
             ("10.1.1.7", "10.1.1.0/24", "192.168.0.7/32", Admission::Refused),
+            ("10.1.1.7", "10.1.1.0/24", "10.1.1.0/24 10.2.7.200/32", Admission::OnlyFromLostNetwork),
+            ("10.1.1.7", "10.1.1.0/24", "10.2.7.200/32", Admission::OnlyFromLostNetwork),
+            ("10.1.1.7", "10.1.1.7/32", "10.2.7.7/32", Admission::By(())),
             ("10.1.1.7", "10.1.1.0/24", "127.0.0.1/32", Admission::Refused),
             ("192.0.2.7", "192.0.2.0/24", "192.0.2.0/24", Admission::By(())),
         ] {
