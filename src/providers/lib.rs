@@ -25,6 +25,8 @@ pub mod address;
 pub mod aws;
 pub mod cloudflare;
 pub mod cloudnativepg;
+#[doc(hidden)]
+pub mod copies;
 pub mod discovery;
 pub mod dns;
 pub mod exec;

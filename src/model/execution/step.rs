@@ -211,3 +211,20 @@ pub enum Blocker {
 /// away afterwards is part of the step, which so stays done.
 #[doc(hidden)]
 pub const DISPOSABLE: &str = "disposable";
+
+/// The earlier state that an action reports if it makes a copy of a database that belongs to its run. Undoing the step
+/// removes the copy.
+#[doc(hidden)]
+pub const COPY: &str = "copy";
+
+/// What becomes of such a copy.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CopyFate {
+    /// Its run goes on.
+    InUse,
+    /// Its run was a drill, or did not succeed.
+    Discarded,
+    /// Its run has succeeded, or may have sent clients to it.
+    Kept,
+}

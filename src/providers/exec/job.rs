@@ -123,6 +123,7 @@ impl Job {
             stdin: program.stdin,
             output_limit: self.params.output_limit.unwrap_or(DEFAULT_OUTPUT_BYTES).into(),
             time_limit: remaining - TIMEOUT_MARGIN.min(remaining / 4),
+            guarded_disk: None,
         })
     }
 }
@@ -142,6 +143,7 @@ fn describe_result(result: JobResult, last_line: &str) -> String {
         Ending::Signal(signal) => describe_ending(Termination::Signal(signal)),
         Ending::TimedOut => "did not end within the timeout of its step, and was terminated".to_owned(),
         Ending::Stopped => "was stopped by failoverd".to_owned(),
+        Ending::DiskFull => "was stopped, because the disk was nearly full".to_owned(),
     };
     if result.unsaved_bytes > 0 {
         text = format!("{text}, and {} bytes of its output could not be saved", result.unsaved_bytes);

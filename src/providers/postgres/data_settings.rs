@@ -196,7 +196,7 @@ impl PostgresRestore {
     ];
 }
 
-pub(super) const SUMMARY: Output = Output {
+pub(crate) const SUMMARY: Output = Output {
     name: "summary",
     meaning: "what was restored from where, and where the replaced data is kept",
     sample: "restored shop.dump, a dump of shop from 2026-11-01 03:30:00",
@@ -350,7 +350,7 @@ impl Parameters for PostgresCompareCounts {
 }
 
 /// Requires an absolute path, because the daemon's working directory is not that of the configuration's author.
-pub(super) fn check_absolute(report: &mut Report<'_>, at: &Path, path: Option<&PathBuf>) {
+pub(crate) fn check_absolute(report: &mut Report<'_>, at: &Path, path: Option<&PathBuf>) {
     if let Some(path) = path.filter(|path| !path.is_absolute()) {
         report.error("not_absolute", at, format!("`{}` is not an absolute path", path.display()), "begin with `/`");
     }

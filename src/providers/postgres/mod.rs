@@ -5,7 +5,7 @@ pub mod agent;
 pub mod backup;
 pub mod client;
 pub(crate) mod configuration;
-mod data_settings;
+pub(crate) mod data_settings;
 mod epoch;
 mod follow;
 mod manager;
@@ -15,7 +15,7 @@ pub(crate) mod quote;
 pub(crate) mod replication;
 pub(crate) mod reprotect;
 pub(crate) mod sessions;
-mod settings;
+pub(crate) mod settings;
 pub(crate) mod standby;
 pub(crate) mod survey;
 
@@ -92,8 +92,12 @@ pub(crate) fn build(action: PostgresAction, clients: Arc<Clients>) -> Result<Box
         PostgresAction::Follow(params) => Box::new(follow::Follow::new(params)),
         PostgresAction::Restore(params) => Box::new(backup::restore::Restore::new(params, clients)?),
         PostgresAction::Dump(params) => Box::new(backup::take_dump::TakeDump { params, clients }),
-        PostgresAction::RestorePointInTime(params) => Box::new(backup::point_in_time::PointInTime::new(params, None)?),
-        PostgresAction::RestoreRows(params) => Box::new(backup::restore_rows::RestoreRows { params, clients }),
+        PostgresAction::RestorePointInTime(params) => {
+            Box::new(backup::point_in_time::PointInTime::new(params, None, &clients)?)
+        }
+        PostgresAction::RestoreRows(params) => {
+            Box::new(backup::restore_rows::RestoreRows { params, clients, throwaway: None })
+        }
         PostgresAction::CompareLive(params) => Box::new(backup::compare_live::CompareLive(params)),
         PostgresAction::CompareCounts(params) => Box::new(backup::compare_counts::CompareCounts::new(params)?),
     })

@@ -52,6 +52,12 @@ impl Backups {
     }
 }
 
+/// Returns the observation of a backup that is yet to be taken. Without an earlier state, the engine would not undo the
+/// step, and would report the backup as a change that is left.
+pub(crate) fn backup_not_taken(evidence: String) -> model::Observed {
+    model::Observed::NotDone { evidence, before: model::execution::step::DISPOSABLE.into() }
+}
+
 /// Returns the result of undoing a step that took a backup. An aborted run or a finished drill still needs it.
 pub(crate) fn keep_backup() -> Applied {
     Applied::Accepted { evidence: "the backup is kept".into() }

@@ -140,7 +140,27 @@ def set_snapshot(region, id, status=None, age=None, kind=None):
     return {}
 
 
+PORTS: dict[str, int] = {}
+
+
+def set_endpoint(prefix, port):
+    """Has a real server answer for the instances whose names begin with `prefix`."""
+    PORTS[prefix] = port
+    return {}
+
+
+def endpoint(original):
+    def get(self):
+        for prefix, port in PORTS.items():
+            if self.db_instance_identifier.startswith(prefix):
+                return {"Address": "127.0.0.1", "Port": port}
+        return original.fget(self)
+
+    return property(get)
+
+
 def install():
+    DBInstance.endpoint = endpoint(DBInstance.endpoint)
     DBInstance.latest_restorable_time = property(latest_restorable_time)
     RDSBackend.create_db_snapshot = create_snapshot(RDSBackend.create_db_snapshot)
     RDSResponse.reboot_db_instance = reboot_response

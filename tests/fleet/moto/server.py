@@ -26,6 +26,7 @@ POST   /_rds_network {offline, broken}: the regions whose instances hang, and th
 POST   /_rds_cut   {region, id}: a replica receives nothing more
 POST   /_rds_rejoin {region, id}: the primary that a global database lost returns as a secondary
 POST   /_rds_snapshot {region, id, status, age, kind}: the same for a snapshot, or makes it older (seconds), or of another type
+POST   /_rds_endpoint {prefix, port}: the instances whose names begin so are a real server on this port of localhost
 POST   /_rds_cluster {region, id, status}: the same for a cluster
 POST   /_elasticache {region, id, status}: the same for a replication group or a cache cluster
 POST   /_elasticache_global {id, members}: a global datastore of {region: replication group}
@@ -352,6 +353,7 @@ class Fleet:
             "/_rds_cut": rds_data.cut,
             "/_rds_rejoin": honest_aurora.rejoin,
             "/_rds_snapshot": honest_rds_backups.set_snapshot,
+            "/_rds_endpoint": honest_rds_backups.set_endpoint,
             "/_rds_cluster": honest_aurora.set_cluster,
             "/_elasticache": honest_elasticache.set_status,
             "/_elasticache_global": honest_elasticache.set_global,

@@ -30,6 +30,7 @@ pub use part::{AuroraPart, RdsPart};
 pub use probe_settings::RdsProbe;
 pub use settings::cluster::{RdsPromoteCluster, RdsRestoreCluster};
 pub use settings::cluster_failover::{RdsFailoverCluster, RdsFailoverGlobalCluster, RdsSwitchoverGlobalCluster};
+pub(crate) use settings::copy::{RdsPointInTimeInDrill, RdsRemoveCopy, RdsRestoreCopy, RdsSnapshotInDrill};
 pub use settings::fence::RdsFence;
 pub(crate) use settings::fence::RdsFenceWithLogin;
 pub use settings::instance::{RdsCreateReadReplica, RdsFailover, RdsStop};

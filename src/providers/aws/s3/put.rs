@@ -16,7 +16,7 @@ use crate::aws::client::call::write_large;
 use crate::aws::consistency::STALE_READ;
 use crate::sdk::action::phases::{call_deadline, single_output};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
-use crate::sdk::retention::{Backups, KEPT, keep_backup};
+use crate::sdk::retention::{Backups, KEPT, backup_not_taken, keep_backup};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, TryAction};
 use model::{Applied, Observed, Verified};
 
@@ -158,7 +158,7 @@ impl TryAction for Put {
         Ok(if is_uploaded && backups.expired(self.params.keep, &self.clients.verified_backups()).is_empty() {
             Observed::Done { evidence: backups.describe() }
         } else {
-            Observed::NotDone { evidence: backups.describe(), before: Value::Null }
+            backup_not_taken(backups.describe())
         })
     }
 

@@ -12,7 +12,7 @@ use serde::Deserialize;
 
 use crate::sdk::clients::Failure;
 
-pub(super) const MANIFEST: &str = "backup_manifest";
+pub(crate) const MANIFEST: &str = "backup_manifest";
 /// Enough for about a million files.
 const MAX_MANIFEST_BYTES: u64 = 256 << 20;
 
@@ -31,13 +31,13 @@ struct ManifestEntry {
 }
 
 /// A directory that `pg_basebackup` has finished: it writes the manifest last.
-pub(super) struct BaseBackup {
-    pub(super) directory: PathBuf,
+pub(crate) struct BaseBackup {
+    pub(crate) directory: PathBuf,
     /// The newest change of a file in it, in whole seconds.
-    pub(super) ended: Timestamp,
+    pub(crate) ended: Timestamp,
     /// The tar files of the data and of its WAL, if it is not a plain backup.
-    pub(super) data_tar: Option<PathBuf>,
-    pub(super) wal_tar: Option<PathBuf>,
+    pub(crate) data_tar: Option<PathBuf>,
+    pub(crate) wal_tar: Option<PathBuf>,
     is_self_contained: bool,
 }
 
@@ -64,7 +64,7 @@ impl BaseBackup {
 
     /// Returns the newest backup at or directly below `directory` that ended before `time`. From a later one,
     /// PostgreSQL would stop at the first commit and report success.
-    pub(super) fn choose(directory: &Path, time: Timestamp) -> Result<Self, Failure> {
+    pub(crate) fn choose(directory: &Path, time: Timestamp) -> Result<Self, Failure> {
         let shown = directory.display();
         let entries =
             std::fs::read_dir(directory).map_err(|error| Failure::refused(format!("cannot read {shown}: {error}")))?;

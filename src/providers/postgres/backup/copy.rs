@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::loader::Loader;
 use super::progress::{count_tables, mark_result, result_statement};
 use super::properties::{DumpedProperties, fetch_default_rights, fetch_properties};
-use super::rows::{Request, Transfer};
+use super::rows::{Author, Request, Transfer};
 use super::settings::RowMode;
 use super::side::{MAINTENANCE_DATABASE, SideDatabase, kept_name};
 use super::standby_readers::{STANDBYS_QUERY, end_readers};
@@ -118,6 +118,7 @@ pub(super) async fn replace_tables(loader: &Loader<'_>, side: &SideDatabase, sou
     side.create(context, &loader.connect().await?, None, deadline).await?;
     into_side.pg_restore(Some(1), &["--schema-only", "--no-subscriptions", "--no-publications"]).await?;
     let request = Request {
+        author: Author::Plan,
         source,
         tables: &params.tables,
         condition: None,

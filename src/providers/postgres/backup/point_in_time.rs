@@ -4,9 +4,9 @@
 //! marker is ever deleted. An attempt that was interrupted starts again from the base backup.
 
 use std::ffi::OsString;
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, fchown};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +17,7 @@ use serde_json::Value;
 
 use super::base_backup::{BaseBackup, MANIFEST};
 use super::lineage::IS_RECOVERED;
+use super::local_copies::{CopyServer, LocalCopies, LocalCopy, MARKER, TABLESPACES, owner_below, replace_file};
 use super::progress::marker_key;
 use super::settings::{PostgresRecovery, PostgresRestorePointInTime};
 use super::target_timeline::{LiveServer, TargetTimeline};
@@ -34,20 +35,18 @@ use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path as KeyPath;
 use crate::sdk::failure::one_line;
 use crate::sdk::retention::TAKEN;
-use crate::sdk::traits::{ActionContext, ActionResult, AnyAction, ParameterError, TryAction};
+use crate::sdk::traits::{ActionContext, ActionResult, AnyAction, ParameterError, ReadyContext, TryAction};
 use crate::{Parameters, Requirements};
-use model::{Applied, Observed, Syntax, Verified, parse_time};
+use model::execution::step::COPY;
+use model::{Applied, Aspect, Finding, Observed, Syntax, Verified, parse_time};
 
-const MARKER: &str = "failoverd.recovery";
-const TABLESPACES: &str = "pg_tblspc";
 const LOG: &str = "failoverd.recovery.log";
 /// A socket's path has at most 107 bytes, and its name takes 14.
 const MAX_DIRECTORY_BYTES: usize = 90;
 
-/// The archive is passed in the environment, so that the shell takes its name as text. Without `hot_standby`, the limits
-/// need not match those of the primary.
+/// Without `hot_standby`, the limits need not match those of the primary.
 /// <https://www.postgresql.org/docs/current/runtime-config-wal.html#RUNTIME-CONFIG-WAL-RECOVERY-TARGET>
-const SETTINGS: &str = r#"listen_addresses = ''
+const SETTINGS: &str = "listen_addresses = ''
 hot_standby = off
 autovacuum = off
 default_transaction_read_only = on
@@ -55,8 +54,23 @@ max_logical_replication_workers = 0
 max_prepared_transactions = 1000
 max_replication_slots = 200
 recovery_target_action = promote
-restore_command = 'if [ -f "$WAL_ARCHIVE/%f.gz" ]; then gzip -dc "$WAL_ARCHIVE/%f.gz" >"%p"; else cat "$WAL_ARCHIVE/%f" >"%p"; fi'
+";
+
+/// The archive is passed in the environment, so that the shell takes its name as text.
+pub(crate) const FETCH_FROM_DIRECTORY: &str = r#"restore_command = 'if [ -f "$WAL_ARCHIVE/%f.gz" ]; then gzip -dc "$WAL_ARCHIVE/%f.gz" >"%p"; else cat "$WAL_ARCHIVE/%f" >"%p"; fi'
 "#;
+
+/// Returns the settings of a copy that recovers to `time`, and that only a socket in `directory` leads to.
+pub(crate) fn isolated_settings(directory: &Path, time: Timestamp) -> String {
+    let (directory, time) = (directory.display(), time.strftime("%F %T%.6f+00"));
+    format!("{SETTINGS}{IS_RECOVERED} = on\nunix_socket_directories = '{directory}'\nrecovery_target_time = '{time}'\n")
+}
+
+pub(crate) fn socket_url(user: &str, directory: &Path, database: &str) -> String {
+    let [user, host, database] = [user, &*directory.to_string_lossy(), database]
+        .map(|part| utf8_percent_encode(part, NON_ALPHANUMERIC).to_string());
+    format!("postgresql://{user}@{host}:5432/{database}")
+}
 
 /// Recovers a base backup in a server on the side.
 #[derive(Clone)]
@@ -64,6 +78,7 @@ pub(crate) struct PointInTime {
     params: PostgresRestorePointInTime,
     time: Timestamp,
     live: Option<LiveServer>,
+    copies: LocalCopies,
 }
 
 impl AddedAction for PostgresRecovery {
@@ -90,9 +105,9 @@ impl AddedAction for PostgresRecovery {
         if pointer == "/live" { Some(Syntax::Url) } else { self.released.syntax(pointer) }
     }
 
-    fn build(&self, _clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, ParameterError> {
+    fn build(&self, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, ParameterError> {
         let live = self.live.clone().map(|url| LiveServer { url, ca_file: self.ca_file.clone() });
-        Ok(Box::new(PointInTime::new(self.released.clone(), live)?))
+        Ok(Box::new(PointInTime::new(self.released.clone(), live, &clients)?))
     }
 }
 
@@ -104,14 +119,18 @@ enum RestoredServer {
 }
 
 impl PointInTime {
-    pub(crate) fn new(params: PostgresRestorePointInTime, live: Option<LiveServer>) -> Result<Self, ParameterError> {
+    pub(crate) fn new(
+        params: PostgresRestorePointInTime,
+        live: Option<LiveServer>,
+        clients: &Clients,
+    ) -> Result<Self, ParameterError> {
         let time = parse_time(&params.time).map_err(|_| ParameterError::invalid(&params.time, "a point in time"))?;
         // `pg_ctl` passes it through a shell.
         let is_plain = |text: &str| text.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c));
         if !params.data_directory.to_str().is_some_and(|text| is_plain(text) && text.len() <= MAX_DIRECTORY_BYTES) {
             return Err(ParameterError::Constraint("`data_directory` has at most 90 letters, digits and `/._-`"));
         }
-        Ok(Self { params, time, live })
+        Ok(Self { params, time, live, copies: LocalCopies::of(clients) })
     }
 
     fn directory(&self) -> &Path {
@@ -119,10 +138,7 @@ impl PointInTime {
     }
 
     fn url(&self) -> String {
-        let directory = self.directory().to_string_lossy();
-        let [user, host, database] = [&self.params.user, &*directory, &self.params.database]
-            .map(|part| utf8_percent_encode(part, NON_ALPHANUMERIC).to_string());
-        format!("postgresql://{user}@{host}:5432/{database}")
+        socket_url(&self.params.user, self.directory(), &self.params.database)
     }
 
     async fn on_disk<T: Send + 'static>(
@@ -136,12 +152,16 @@ impl PointInTime {
     }
 
     fn owner(&self) -> io::Result<Owner> {
-        let parent = fs::metadata(self.directory().parent().unwrap_or(Path::new("/")))?;
-        let own = rustix::process::geteuid();
-        match parent.uid() {
-            _ if !own.is_root() => Ok(Owner { user: own.as_raw(), group: rustix::process::getegid().as_raw() }),
-            0 => Err(io::Error::other("PostgreSQL does not run as root: give the directory around it to another user")),
-            _ => Ok(Owner::of(&parent)),
+        owner_below(self.directory().parent().unwrap_or(Path::new("/")))
+    }
+
+    fn copy(&self, context: &ActionContext, owner: Owner) -> LocalCopy {
+        LocalCopy {
+            run: context.run.clone().unwrap_or_else(|| "dry-run".into()),
+            step: context.step.clone(),
+            directory: self.directory().to_owned(),
+            marker: marker_key(context),
+            server: CopyServer::Detached { pg_ctl: self.params.bin_directory.join("pg_ctl"), owner: owner.ids() },
         }
     }
 
@@ -180,33 +200,9 @@ impl PointInTime {
         self.on_disk(context, choose).await?
     }
 
-    /// Deletes the data, and the marker last.
-    fn remove(&self) -> io::Result<()> {
-        let _absent = fs::set_permissions(self.directory().join(TABLESPACES), fs::Permissions::from_mode(0o700));
-        for entry in fs::read_dir(self.directory())? {
-            let entry = entry?;
-            if entry.file_type()?.is_dir() {
-                fs::remove_dir_all(entry.path())?;
-            } else if entry.file_name() != MARKER {
-                fs::remove_file(entry.path())?;
-            }
-        }
-        fs::remove_dir_all(self.directory())
-    }
-
-    fn create(&self, marker: &str, owner: Owner) -> io::Result<()> {
-        DirBuilder::new().mode(0o700).create(self.directory())?;
-        self.write(MARKER, marker, owner)?;
-        hand_over(&File::open(self.directory())?, owner)
-    }
-
-    /// Replaces a file without following a link, which may lead to the live server's configuration.
-    fn write(&self, name: &str, text: &str, owner: Owner) -> io::Result<()> {
-        let path = self.directory().join(name);
-        let _absent = fs::remove_file(&path);
-        let mut file = File::create_new(path)?;
-        hand_over(&file, owner)?;
-        io::Write::write_all(&mut file, text.as_bytes())
+    async fn remove(&self, context: &ActionContext, owner: Owner) -> Result<(), Failure> {
+        let copy = self.copy(context, owner);
+        self.on_disk(context, move |action| action.copies.remove(&copy)).await
     }
 
     /// Returns the programs that copy the backup and check the copy against the manifest.
@@ -249,19 +245,15 @@ impl PointInTime {
         }
         // Whoever reaches the socket is trusted.
         fs::set_permissions(self.directory(), fs::Permissions::from_mode(0o700))?;
-        let (directory, time) = (self.directory().display(), self.time.strftime("%F %T%.6f+00"));
-        let settings = format!(
-            "{SETTINGS}{IS_RECOVERED} = on\nunix_socket_directories = '{directory}'\nrecovery_target_time = '{time}'\n\
-             recovery_target_timeline = '{}'\n",
-            timeline.setting()
-        );
+        let (isolated, timeline) = (isolated_settings(self.directory(), self.time), timeline.setting());
+        let settings = format!("{isolated}{FETCH_FROM_DIRECTORY}recovery_target_timeline = '{timeline}'\n");
         // The replay of `CREATE TABLESPACE` would link to the directory of the live server, and overwrite its files.
         fs::set_permissions(self.directory().join(TABLESPACES), fs::Permissions::from_mode(0o500))?;
         let _absent = fs::remove_file(self.directory().join("standby.signal"));
         let empty = ["postgresql.auto.conf", "pg_ident.conf", "recovery.signal"].map(|name| (name, ""));
         let mut files =
             [("postgresql.conf", &*settings), ("pg_hba.conf", "local all all trust\n")].into_iter().chain(empty);
-        files.try_for_each(|(name, text)| self.write(name, text, owner))
+        files.try_for_each(|(name, text)| replace_file(&self.directory().join(name), text, owner))
     }
 
     /// Returns the lines of the log that say why the server stopped.
@@ -287,11 +279,6 @@ impl PointInTime {
     }
 }
 
-/// The systemd unit forbids the call, even if it would change nothing.
-fn hand_over(file: &File, Owner { user, group }: Owner) -> io::Result<()> {
-    if file.metadata()?.uid() == user { Ok(()) } else { fchown(file, Some(user), Some(group)) }
-}
-
 async fn run(context: &ActionContext, program: Program) -> ActionResult<()> {
     let permit = context.acquire_permit()?;
     check_success(program.execute(permit, call_deadline(context, Duration::MAX), None).await?)?;
@@ -299,8 +286,18 @@ async fn run(context: &ActionContext, program: Program) -> ActionResult<()> {
 }
 
 impl TryAction for PointInTime {
+    async fn try_ready(&self, ready: &ReadyContext) -> Result<Vec<Finding>, Finding> {
+        // The directory is free again when the run that has it ends.
+        if self.copies.has_any_in(self.directory()) {
+            return Ok(vec![Finding::ready(&ready.subject, Aspect::Exists)]);
+        }
+        let observed = self.try_observe(&ready.context).await.unwrap_or_else(|error| error.into_observed());
+        Ok(vec![Finding::from_observed(&ready.subject, observed)])
+    }
+
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
-        if self.observe_server(context).await?.0 == RestoredServer::Running {
+        let (server, _) = self.observe_server(context).await?;
+        if server == RestoredServer::Running {
             return Ok(match self.try_verify(context).await? {
                 Verified::Yes { evidence, .. } => Observed::Done { evidence },
                 _ => Observed::InProgress { evidence: "the server is recovering".into() },
@@ -309,7 +306,8 @@ impl TryAction for PointInTime {
         let BaseBackup { directory, ended, .. } = self.choose_backup(context).await?;
         Ok(Observed::NotDone {
             evidence: format!("it starts from {} of {ended}", directory.display()),
-            before: Value::Null,
+            // An undo takes the state from before the step to mean that nothing is left.
+            before: if server == RestoredServer::Absent { COPY.into() } else { Value::Null },
         })
     }
 
@@ -318,12 +316,13 @@ impl TryAction for PointInTime {
         if server == RestoredServer::Running {
             return Ok(Applied::Accepted { evidence: "the server runs already".into() });
         }
-        let (backup, marker) = (self.choose_backup(context).await?, marker_key(context));
+        let (backup, copy) = (self.choose_backup(context).await?, self.copy(context, owner));
         let create = move |action: &Self| {
             if server == RestoredServer::Stopped {
-                action.remove()?;
+                action.copies.remove(&copy)?;
             }
-            action.create(&marker, owner)
+            action.copies.record(&copy)?;
+            copy.create(&[], owner)
         };
         let permit = context.acquire_permit()?;
         permit.send(self.on_disk(context, create)).await?;
@@ -341,7 +340,7 @@ impl TryAction for PointInTime {
         };
         let result: ActionResult<TargetTimeline> = start.await;
         if result.is_err() {
-            self.on_disk(context, Self::remove).await?;
+            self.remove(context, owner).await?;
         }
         let timeline = result?;
         Ok(Applied::Accepted { evidence: format!("recovering {} along {timeline}", backup.directory.display()) })
@@ -368,13 +367,11 @@ impl TryAction for PointInTime {
 
     async fn try_compensate(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let (server, owner) = self.observe_server(context).await?;
-        if server == RestoredServer::Running {
-            run(context, self.pg_ctl(&["stop", "--mode=immediate"], owner)).await?;
+        if server == RestoredServer::Absent {
+            return Ok(Applied::Accepted { evidence: format!("this machine has no {}", self.directory().display()) });
         }
-        if server != RestoredServer::Absent {
-            let permit = context.acquire_permit()?;
-            permit.send(self.on_disk(context, Self::remove)).await?;
-        }
+        let permit = context.acquire_permit()?;
+        permit.send(self.remove(context, owner)).await?;
         Ok(Applied::Accepted { evidence: format!("{} is deleted", self.directory().display()) })
     }
 

@@ -6,10 +6,10 @@ use serde_json::Value;
 
 use super::lineage::check_same_history;
 use super::progress::{Progress, mark_begun};
-use super::rows::{Request, Transfer};
+use super::rows::{Author, Request, Transfer};
 use super::settings::PostgresRestoreRows;
 use super::tools::{Tools, replaced_path};
-use crate::postgres::client::{Session, connect};
+use crate::postgres::client::{Session, connect_in, connect_to_copy};
 use crate::sdk::action::parameters::display_url;
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
@@ -24,11 +24,30 @@ const IDENTITY_QUERY: &str = "SELECT extract(epoch FROM pg_postmaster_start_time
 pub(crate) struct RestoreRows {
     pub(crate) params: PostgresRestoreRows,
     pub(crate) clients: Arc<Clients>,
+    pub(crate) throwaway: Option<ThrowawayCopy>,
+}
+
+/// Says that `source` belongs to the run, and that an operator has written the condition.
+pub(crate) struct ThrowawayCopy {
+    /// The database on both servers, if it is not that of their URLs.
+    pub(crate) database: Option<String>,
 }
 
 impl RestoreRows {
+    fn database(&self) -> Option<&str> {
+        self.throwaway.as_ref()?.database.as_deref()
+    }
+
     async fn connect(&self, context: &ActionContext, url: &SecretText) -> Result<Session, Failure> {
-        connect(url, self.params.ca_file.as_deref(), call_deadline(context, READ_TIMEOUT)).await
+        connect_in(url, self.params.ca_file.as_deref(), self.database(), call_deadline(context, READ_TIMEOUT)).await
+    }
+
+    async fn connect_to_source(&self, context: &ActionContext) -> Result<Session, Failure> {
+        let PostgresRestoreRows { source, ca_file, .. } = &self.params;
+        if self.throwaway.is_none() {
+            return self.connect(context, source).await;
+        }
+        connect_to_copy(source, ca_file.as_deref(), self.database(), call_deadline(context, READ_TIMEOUT)).await
     }
 
     async fn fetch_progress(&self, context: &ActionContext) -> Result<Progress, Failure> {
@@ -43,8 +62,11 @@ impl TryAction for RestoreRows {
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let params = &self.params;
-        let tools = Tools::new(context, &params.source, &params.bin_directory)?;
-        let (copy, live) = (self.connect(context, &params.source).await?, self.connect(context, &params.url).await?);
+        let mut tools = Tools::new(context, &params.source, &params.bin_directory)?;
+        if let Some(name) = self.database() {
+            tools = tools.in_database(name);
+        }
+        let (copy, live) = (self.connect_to_source(context).await?, self.connect(context, &params.url).await?);
         Progress::fetch(context, &live).await?.check_idle()?;
         let deadline = tools.deadline;
         if copy.query_value(IDENTITY_QUERY, deadline).await? == live.query_value(IDENTITY_QUERY, deadline).await? {
@@ -52,7 +74,8 @@ impl TryAction for RestoreRows {
         }
         check_same_history(&copy, &live, deadline).await?;
         let request = Request {
-            source: display_url(&params.source),
+            source: if self.throwaway.is_some() { "the copy".to_owned() } else { display_url(&params.source) },
+            author: if self.throwaway.is_some() { Author::Operator } else { Author::Plan },
             tables: &params.tables,
             condition: params.condition.as_deref(),
             mode: params.mode,

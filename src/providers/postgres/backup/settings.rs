@@ -100,8 +100,8 @@ impl Parameters for PostgresDump {
 /// where a tablespace is created.
 ///
 /// The server is a child process of failoverd, and runs as the owner of the directory around `data_directory`, who must
-/// be able to read the backup and the archive. Undoing the step stops the server and deletes its data. After a
-/// successful run, do that yourself.
+/// be able to read the backup and the archive. The server is stopped and its data deleted when a drill ends,
+/// or another run is aborted, unless that has sent clients to it. After a successful run, do that yourself.
 /// <https://www.postgresql.org/docs/current/continuous-archiving.html>
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -204,6 +204,7 @@ impl Parameters for PostgresRestorePointInTime {
 /// Rows are matched by their primary key. Definitions stay as they are, triggers do not fire, foreign keys are checked,
 /// and sequences never go back. A dropped table or partition is created as the copy defines it. Writes to the tables
 /// wait while the rows are merged. Rows that are changed or deleted are first saved beside `daemon.state`.
+/// The result counts the rows that still differ, and names the tables whose references a deletion may have cleared.
 ///
 /// It is refused if the copy has no such rows, or if a foreign key would change or delete other rows.
 /// <https://www.postgresql.org/docs/current/sql-copy.html>

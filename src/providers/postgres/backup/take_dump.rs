@@ -17,7 +17,7 @@ use crate::postgres::client::{Session, connect};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, run_blocking, single_output};
 use crate::sdk::clients::verified_backups::VerifiedBackups;
 use crate::sdk::clients::{Clients, Failure};
-use crate::sdk::retention::{Backups, KEPT, keep_backup};
+use crate::sdk::retention::{Backups, KEPT, backup_not_taken, keep_backup};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
 use model::{Applied, Aspect, Finding, HumanDuration, Observed, Verified};
 
@@ -138,7 +138,7 @@ impl TryAction for TakeDump {
             Some(evidence) => Observed::Done { evidence },
             None => {
                 let evidence = dumps.on_disk(context, Dumps::backups).await?.describe();
-                Observed::NotDone { evidence, before: Value::Null }
+                backup_not_taken(evidence)
             }
         })
     }

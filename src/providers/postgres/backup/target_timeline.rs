@@ -9,13 +9,13 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use super::lineage::{TIMELINE, ask};
-use crate::postgres::client::connect;
+use crate::postgres::client::{Session, connect};
 use crate::postgres::replication::timeline::{CONTROL_FILE_TIMELINE_QUERY, ancestors, history_query};
 use crate::sdk::clients::Failure;
 use crate::sdk::config::SecretText;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum TargetTimeline {
+pub(crate) enum TargetTimeline {
     /// The newest in the archive.
     Latest,
     /// That of the base backup.
@@ -25,7 +25,7 @@ pub(super) enum TargetTimeline {
 
 impl TargetTimeline {
     /// Returns the value of `recovery_target_timeline`.
-    pub(super) fn setting(self) -> String {
+    pub(crate) fn setting(self) -> String {
         match self {
             Self::Latest => "latest".into(),
             Self::Current => "current".into(),
@@ -52,30 +52,35 @@ pub(crate) struct LiveServer {
 
 impl LiveServer {
     pub(super) async fn read_history(&self, deadline: Instant) -> Result<LiveHistory, Failure> {
-        let session = connect(&self.url, self.ca_file.as_deref(), deadline).await?;
+        LiveHistory::read(&connect(&self.url, self.ca_file.as_deref(), deadline).await?, deadline).await
+    }
+}
+
+impl LiveHistory {
+    pub(crate) async fn read(session: &Session, deadline: Instant) -> Result<Self, Failure> {
         let system = session.query_value("SELECT system_identifier::text FROM pg_control_system()", deadline).await?;
-        let timeline = match ask(&session, TIMELINE, deadline).await? {
+        let timeline = match ask(session, TIMELINE, deadline).await? {
             Some(of_primary) => of_primary.parse(),
             None => u32::from_str_radix(&session.query_value(CONTROL_FILE_TIMELINE_QUERY, deadline).await?, 16),
         };
         let (Ok(system), Ok(timeline)) = (system.parse(), timeline) else {
             return Err(Failure::refused("its system identifier or its timeline is not a number"));
         };
-        let ancestors = match ask(&session, &history_query(timeline), deadline).await? {
+        let ancestors = match ask(session, &history_query(timeline), deadline).await? {
             Some(history) => ancestors(&history).map(|(ancestor, _)| ancestor).collect(),
             // Most logins may not read that file. An ancestor has a lower number.
             None => (timeline.saturating_sub(MAX_GUESSED_ANCESTORS)..timeline).collect(),
         };
-        Ok(LiveHistory { system, timeline, ancestors })
+        Ok(Self { system, timeline, ancestors })
     }
 }
 
 const MAX_GUESSED_ANCESTORS: u32 = 1000;
 
-pub(super) struct LiveHistory {
+pub(crate) struct LiveHistory {
     /// The system identifier, which all copies of a cluster share.
     system: i64,
-    timeline: u32,
+    pub(crate) timeline: u32,
     ancestors: Vec<u32>,
 }
 
@@ -90,11 +95,15 @@ impl LiveHistory {
             // The rows go into another cluster, as in a drill.
             return Ok(TargetTimeline::Latest);
         }
+        Ok(self.newest_in(archive))
+    }
+
+    pub(crate) fn newest_in(&self, archive: &Path) -> TargetTimeline {
         let is_archived = |timeline: &u32| {
             ["history", "history.gz"].iter().any(|suffix| archive.join(format!("{timeline:08X}.{suffix}")).exists())
         };
         let newest = self.ancestors.iter().copied().chain([self.timeline]).rfind(is_archived);
-        Ok(newest.map_or(TargetTimeline::Current, TargetTimeline::Number))
+        newest.map_or(TargetTimeline::Current, TargetTimeline::Number)
     }
 }
 

@@ -87,6 +87,12 @@ impl<'a> Tools<'a> {
     }
 }
 
+/// Returns the directory in which the packages of Debian or Red Hat have the programs of a major version.
+pub(crate) fn server_programs(major: u32) -> Option<PathBuf> {
+    let candidates = [format!("/usr/lib/postgresql/{major}/bin"), format!("/usr/pgsql-{major}/bin")];
+    candidates.into_iter().map(PathBuf::from).find(|directory| directory.is_dir())
+}
+
 /// Returns a file name without an extension that is unique to this run and step.
 pub(super) fn file_stem(context: &ActionContext) -> String {
     marker_key(context).replace('/', ".")

@@ -73,6 +73,35 @@ pub async fn connect(url: &SecretText, ca_file: Option<&Path>, deadline: Instant
     connect_to(read_address(url, ca_file)?, deadline).await
 }
 
+/// Like [`connect`], into `database` if one is named.
+pub(crate) async fn connect_in(
+    url: &SecretText,
+    ca_file: Option<&Path>,
+    database: Option<&str>,
+    deadline: Instant,
+) -> Result<Session, Failure> {
+    let mut address = read_address(url, ca_file)?;
+    if let Some(name) = database {
+        address.config.dbname(name);
+    }
+    connect_to(address, deadline).await
+}
+
+/// Like [`connect_in`], for a copy that an earlier step has started. One that has lost its socket will not return.
+pub(crate) async fn connect_to_copy(
+    url: &SecretText,
+    ca_file: Option<&Path>,
+    database: Option<&str>,
+    deadline: Instant,
+) -> Result<Session, Failure> {
+    if let ServerEndpoint::Unix(socket) = read_address(url, None)?.place
+        && UnixStream::connect(socket).await.is_err()
+    {
+        return Err(Failure::refused("the copy has stopped, or runs on another member: start the restore again"));
+    }
+    connect_in(url, ca_file, database, deadline).await
+}
+
 /// Like [`connect`], for the owner's own statements: the session has the settings of any other client of that login.
 pub(crate) async fn connect_as_client(
     url: &SecretText,
@@ -180,6 +209,14 @@ impl Session {
     pub(crate) async fn open_with_password(&self, password: &[u8], deadline: Instant) -> Result<Self, Failure> {
         let mut address = self.address.clone();
         address.config.password(password);
+        connect_to(address, deadline).await
+    }
+
+    /// Opens a session with the same server and database, and another login.
+    pub(crate) async fn open_as(&self, user: &str, password: &[u8], deadline: Instant) -> Result<Self, Failure> {
+        let mut address = self.address.clone();
+        address.config.dbname(self.query_value("SELECT current_database()", deadline).await?);
+        address.config.user(user).password(password);
         connect_to(address, deadline).await
     }
 

@@ -11,7 +11,8 @@ use std::sync::LazyLock;
 
 use self::rows::ProbeRow;
 use self::rows::{ActionRow, Rows};
-use crate::aws::rds::RdsFenceWithLogin;
+use crate::aws::rds::{RdsFenceWithLogin, RdsPointInTimeInDrill, RdsRemoveCopy, RdsRestoreCopy, RdsSnapshotInDrill};
+use crate::copies::settings::{PostgresCompareRows, PostgresRemoveCopy, PostgresRestoreCopy, PostgresReturnRows};
 use crate::postgres::PostgresRecovery;
 use crate::redis::sentinel::AnnouncedProbe;
 use crate::sdk::config::additions::Added;
@@ -22,6 +23,34 @@ pub(super) static ADDED: LazyLock<Rows> = LazyLock::new(|| {
         actions: vec![
             ActionRow::keys::<PostgresRecovery>("postgres.restore_point_in_time", &["live", "ca_file"]),
             ActionRow::keys::<RdsFenceWithLogin>("rds.fence", &["url", "ca_file"]),
+            ActionRow::keys::<RdsSnapshotInDrill>("rds.restore_snapshot", &["discard"]),
+            ActionRow::keys::<RdsPointInTimeInDrill>("rds.restore_point_in_time", &["discard"]),
+            ActionRow::new::<RdsRestoreCopy>(
+                "rds.restore_copy",
+                "Restores a point in time into an instance that belongs to the run.",
+                RdsRestoreCopy::OUTPUTS,
+                &[],
+            ),
+            ActionRow::new::<RdsRemoveCopy>("rds.remove_copy", "Deletes such an instance.", &[], &[]),
+            ActionRow::new::<PostgresRestoreCopy>(
+                "postgres.restore_copy",
+                "Restores a point in time with the owner's tool, into a server that belongs to the run.",
+                PostgresRestoreCopy::OUTPUTS,
+                &[],
+            ),
+            ActionRow::new::<PostgresCompareRows>(
+                "postgres.compare_rows",
+                "Counts the rows that are missing, changed and new since such a copy.",
+                PostgresCompareRows::OUTPUTS,
+                &[],
+            ),
+            ActionRow::new::<PostgresReturnRows>(
+                "postgres.return_rows",
+                "Brings rows back from such a copy.",
+                PostgresReturnRows::OUTPUTS,
+                &[],
+            ),
+            ActionRow::new::<PostgresRemoveCopy>("postgres.remove_copy", "Stops and deletes such a copy.", &[], &[]),
         ],
         probes: vec![ProbeRow::of::<AnnouncedProbe>("sentinel", Added::Keys(&["master", "sentinels"]))],
         receivers: vec![],

@@ -29,3 +29,31 @@ pub(crate) trait AddedAction: Send + Sync {
 
     fn build(&self, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, ParameterError>;
 }
+
+/// Implements [`AddedAction`] for the parameters of a new action, which is a struct of `params` and `clients`.
+macro_rules! added_action {
+    ($parameters:ty => $action:ident) => {
+        impl $crate::sdk::action::added::AddedAction for $parameters {
+            fn parameters(&self) -> &dyn $crate::Parameters {
+                self
+            }
+
+            fn parameters_mut(&mut self) -> &mut dyn $crate::Parameters {
+                self
+            }
+
+            fn needs(&self) -> $crate::Requirements {
+                $crate::Requirements::for_parameters(self, $crate::Parameters::region(self).as_deref())
+            }
+
+            fn build(
+                &self,
+                clients: std::sync::Arc<$crate::sdk::clients::Clients>,
+            ) -> Result<Box<dyn $crate::sdk::traits::AnyAction>, $crate::sdk::traits::ParameterError> {
+                Ok(Box::new($action { params: self.clone(), clients }))
+            }
+        }
+    };
+}
+
+pub(crate) use added_action;

@@ -1,5 +1,6 @@
 //! Files and child processes on the host of the daemon.
 
+pub(crate) mod disk;
 mod environment;
 pub mod jobs;
 pub mod private_file;

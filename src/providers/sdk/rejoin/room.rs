@@ -5,11 +5,11 @@ use std::path::Path;
 use std::time::Instant;
 
 use crate::sdk::action::phases::run_blocking;
+pub(crate) use crate::sdk::host::disk::RESERVE_BYTES;
+use crate::sdk::host::disk::free_bytes;
 use crate::sdk::readiness::{ROOM_FOR_COPY, acceptable_finding};
 use model::{Aspect, Finding};
 
-/// The space that must stay free, because the journal may be on the same disk.
-pub(crate) const RESERVE_BYTES: u64 = 256 << 20;
 /// The depth of a table's file in a tablespace of PostgreSQL. It also ends a loop of links.
 const MAX_DEPTH: u8 = 5;
 
@@ -36,8 +36,7 @@ pub(crate) fn size_of_files(path: &Path, is_counted: &dyn Fn(&fs::Metadata) -> b
 
 /// Returns the reason that `bytes` would not fit into a directory of this machine, which need not exist yet.
 pub(crate) fn problem(directory: &Path, bytes: u64) -> Option<String> {
-    let disk = directory.ancestors().find_map(|path| rustix::fs::statvfs(path).ok())?;
-    let (free, needed) = (disk.f_bavail.saturating_mul(disk.f_frsize), bytes.saturating_add(RESERVE_BYTES));
+    let (free, needed) = (free_bytes(directory)?, bytes.saturating_add(RESERVE_BYTES));
     (free < needed).then(|| {
         format!(
             "{} has {} MiB free, and a saved copy needs about {} MiB; free some space, or set `save_to`",

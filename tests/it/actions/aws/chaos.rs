@@ -13,6 +13,7 @@ use crate::actions::aws::rds::fence::{create_security_group, xml_value};
 use crate::operations::shop::{Shop, ShopOptions};
 use fleet::aws::moto::Moto;
 use fleet::eventually;
+use fleet::servers::postgres::{PgOptions, Postgres};
 
 const EAST: &str = "us-east-1";
 const WEST: &str = "us-west-2";
@@ -20,11 +21,10 @@ const WEST: &str = "us-west-2";
 const FAILURE_RATE: f64 = 0.4;
 const WAIT_TIMEOUT: Duration = Duration::from_secs(200);
 /// Calls that must execute exactly once, even if their responses are lost.
-const EXACTLY_ONCE_CALLS: [&str; 15] = [
+const EXACTLY_ONCE_CALLS: [&str; 14] = [
     "PromoteReadReplica",
     "SwitchoverReadReplica",
     "RestoreDBInstanceFromDBSnapshot",
-    "RestoreDBInstanceToPointInTime",
     "DeleteDBInstance",
     "CopyDBClusterSnapshot",
     "StopDBInstance",
@@ -104,6 +104,18 @@ async fn instance_steps(moto: &Moto) -> Result<Steps> {
             "rds.restore_point_in_time",
             json!({ "region": EAST, "instance": "latest", "source": "source", "restore_time": "latest" }),
         ),
+    ])
+}
+
+/// `server`, whose login is `url`, stands for the primary and for its copy. `rds.remove_copy` must leave the copy, which
+/// is that of another run.
+async fn copy_steps(moto: &Moto, server: &Postgres, url: Value) -> Result<Steps> {
+    moto.create_db(EAST, "tested").await?;
+    moto.control("/_rds_endpoint", &json!({ "prefix": "tested-copy-", "port": server.port() })).await?;
+    let sites = json!([{ "region": EAST, "instance": "tested" }]);
+    Ok(vec![
+        ("rds.restore_copy", json!({ "sites": sites, "time": "latest", "url": url, "check": "SELECT true" })),
+        ("rds.remove_copy", json!({ "sites": sites, "of": "change" })),
     ])
 }
 
@@ -251,8 +263,11 @@ fn describe_unfinished_steps(run: &RunView) -> Vec<String> {
 
 async fn run_with_faults(seed: u64) -> Result<()> {
     let (moto, dir) = (Moto::start().await?, tempfile::tempdir()?);
+    let server = Postgres::primary(PgOptions::default()).await?;
+    let (_file, url) = crate::actions::secret_file(&server.url())?;
     let steps = [
         instance_steps(&moto).await?,
+        copy_steps(&moto, &server, url).await?,
         cluster_steps(&moto).await?,
         compute_and_cache_steps(&moto).await?,
         traffic_steps(&moto).await?,
@@ -297,7 +312,7 @@ async fn run_with_faults(seed: u64) -> Result<()> {
     for action in EXACTLY_ONCE_CALLS {
         assert_eq!(executed_calls(action).count(), 1, "seed {seed}: {action}");
     }
-    for action in ["CreateDBInstanceReadReplica", "CreateDBSnapshot"] {
+    for action in ["CreateDBInstanceReadReplica", "CreateDBSnapshot", "RestoreDBInstanceToPointInTime"] {
         assert_eq!(executed_calls(action).count(), 2, "seed {seed}: one {action} for each of two steps");
     }
     let failovers = executed_calls("RebootDBInstance").filter(|call| call.params["ForceFailover"] == "true");

@@ -192,3 +192,16 @@ async fn rows_return_with_their_large_objects() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn rows_that_still_differ_are_named() -> Result<()> {
+    let (fixture, live) = with_copy().await?;
+    psql(&live, "DELETE FROM orders WHERE id <= 20; UPDATE orders SET price = 0 WHERE id > 97")?;
+    let (_file, step) = fixture.action("restore_rows", &live, from_copy(&fixture, json!({ "tables": ["orders"] })))?;
+    step.run().await?;
+    let said = format!("{:?}", step.verify().await?);
+    for expected in ["3 rows of public.orders still differ", "payments refers to orders and was not restored"] {
+        ensure!(said.contains(expected), "{said}");
+    }
+    Ok(())
+}

@@ -1,6 +1,8 @@
 //! Actions on single DB instances.
 
+mod copy;
 pub(super) mod create_replica;
+mod discard;
 pub mod failover;
 pub(super) mod fence;
 mod inherit;

@@ -7,6 +7,7 @@ use aws_sdk_rds::primitives::DateTime;
 use aws_sdk_rds::types::{DbInstance, DbInstanceAutomatedBackup, DbSnapshot};
 use serde_json::Value;
 
+use super::discard::{discard, is_deleting};
 use crate::aws;
 use crate::aws::PHASE_TIMEOUT;
 use crate::aws::consistency::LATE_START;
@@ -15,14 +16,23 @@ use crate::aws::rds::backups::{
     MAX_SNAPSHOT_PAGES, instance_data_time, parse_restore_time, snapshot_types, to_timestamp,
 };
 use crate::aws::rds::placement::{Placement, if_readable};
+use crate::aws::rds::settings::common::instance_arn;
+use crate::aws::rds::settings::copy::made_by_run_condition;
 use crate::aws::rds::status::{instance_status, is_serving, is_unrecoverable};
 use crate::aws::rds::tags::{RUN_TAG, SOURCE_TAG, creation_tags, is_created_by_step, tag_value};
-use crate::aws::rds::{RdsRestorePointInTime, RdsRestoreSnapshot, RdsRestored};
+use crate::aws::rds::{
+    RdsPointInTimeInDrill, RdsRestorePointInTime, RdsRestoreSnapshot, RdsRestored, RdsSnapshotInDrill,
+};
+use crate::sdk::action::added::AddedAction;
 use crate::sdk::action::phases::{call_deadline, check_backup_age};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::retention::TAKEN;
-use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, ReadyContext, TryAction};
+use crate::sdk::traits::{
+    ActionContext, ActionError, ActionResult, AnyAction, ParameterError, ReadyContext, TryAction,
+};
+use crate::{AwsPermission, Parameters, Requirements};
+use model::execution::step::COPY;
 use model::{Applied, Aspect, Finding, HumanDuration, Observed, Verified};
 
 /// The kind of backup that an instance is restored from, with its parameters.
@@ -50,7 +60,46 @@ struct SelectedBackup {
 pub(crate) struct Restore {
     backup: BackupSource,
     clients: Arc<Clients>,
+    /// True if undoing the step deletes the instance.
+    is_discarded: bool,
 }
+
+/// Implements [`AddedAction`] for a restore with the key `discard`.
+macro_rules! with_discard {
+    ($parameters:ty, $constructor:ident) => {
+        impl AddedAction for $parameters {
+            fn parameters(&self) -> &dyn Parameters {
+                &self.released
+            }
+
+            fn parameters_mut(&mut self) -> &mut dyn Parameters {
+                &mut self.released
+            }
+
+            fn needs(&self) -> Requirements {
+                let (region, instance) = (&self.released.region, &self.released.instance);
+                let mut needs = Requirements::for_parameters(&self.released, Some(region));
+                if self.discard {
+                    needs.aws.push(AwsPermission {
+                        action: "rds:DeleteDBInstance".into(),
+                        on: Some(vec![instance_arn(region, instance)]),
+                        condition: made_by_run_condition(),
+                        dispensable: false,
+                    });
+                }
+                needs
+            }
+
+            fn build(&self, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, ParameterError> {
+                let restore = Restore::$constructor(self.released.clone(), clients)?;
+                Ok(Box::new(Restore { is_discarded: self.discard, ..restore }))
+            }
+        }
+    };
+}
+
+with_discard!(RdsSnapshotInDrill, snapshot);
+with_discard!(RdsPointInTimeInDrill, point_in_time);
 
 impl Restore {
     /// Creates the action for `rds.restore_snapshot`.
@@ -61,7 +110,7 @@ impl Restore {
         if (params.snapshot == "newest") != params.source.is_some() {
             return Err(ParameterError::Constraint("`source` goes with `snapshot = \"newest\"`, and with it only"));
         }
-        Ok(Self { backup: BackupSource::Snapshot(params), clients })
+        Ok(Self { backup: BackupSource::Snapshot(params), clients, is_discarded: false })
     }
 
     /// Creates the action for `rds.restore_point_in_time`.
@@ -73,7 +122,7 @@ impl Restore {
             return Err(ParameterError::Constraint("one of `source` and `automated_backup` says what is restored"));
         }
         parse_restore_time(&params.restore_time).map_err(ParameterError::provider)?;
-        Ok(Self { backup: BackupSource::PointInTime(params), clients })
+        Ok(Self { backup: BackupSource::PointInTime(params), clients, is_discarded: false })
     }
 
     fn region(&self) -> &str {
@@ -273,7 +322,7 @@ impl Restore {
             // No default age limit applies to an explicitly named backup.
             BackupSource::Snapshot(_) | BackupSource::PointInTime(_) => {}
         }
-        let strict = Self { backup: limited, clients: Arc::clone(&self.clients) };
+        let strict = Self { backup: limited, clients: Arc::clone(&self.clients), is_discarded: self.is_discarded };
         match strict.select_backup(call_deadline(&context.context, PHASE_TIMEOUT)).await {
             Ok(selected) => {
                 let fresh = Finding::ready(name, Aspect::Fresh).with_measurement("newest", selected.evidence);
@@ -357,8 +406,10 @@ impl TryAction for Restore {
     async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let name = format!("RDS instance {}", self.name());
         let name_check = match self.find_target(call_deadline(&context.context, PHASE_TIMEOUT)).await {
-            Ok(None) => Finding::ready(name, Aspect::Matches).with("the name", "free"),
-            Ok(Some(db_instance)) => Finding::not_ready(name, Aspect::Matches, self.name_conflict(&db_instance)),
+            Ok(Some(db_instance)) if !is_deleting(&db_instance) => {
+                Finding::not_ready(name, Aspect::Matches, self.name_conflict(&db_instance))
+            }
+            Ok(_) => Finding::ready(name, Aspect::Matches).with("the name", "free"),
             Err(failure) => finding_from_failure(&name, failure),
         };
         Ok([vec![name_check], self.check_backup(context).await].concat())
@@ -373,10 +424,16 @@ impl TryAction for Restore {
         let Some(db_instance) = self.find_target(deadline).await? else {
             let backup = self.select_backup(deadline).await?;
             let evidence = format!("{} is not there yet; there is {}", self.name(), backup.evidence);
-            return Ok(Observed::NotDone { evidence, before: Value::Null });
+            return Ok(Observed::NotDone {
+                evidence,
+                before: if self.is_discarded { COPY.into() } else { Value::Null },
+            });
         };
         let evidence = format!("{} was restored by this step and is {}", self.name(), instance_status(&db_instance));
         Ok(match instance_status(&db_instance) {
+            _ if self.is_discarded && is_deleting(&db_instance) && !is_created_by_step(&db_instance, context) => {
+                Observed::Unknown { reason: format!("RDS is still deleting an earlier {}", self.name()) }
+            }
             _ if !is_created_by_step(&db_instance, context) => {
                 Observed::Impossible { reason: self.name_conflict(&db_instance) }
             }
@@ -421,6 +478,17 @@ impl TryAction for Restore {
             }
             _ => Verified::NotYet { evidence },
         })
+    }
+
+    async fn try_compensate(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+        if !self.is_discarded {
+            return Err(ActionError::refused("this action cannot be undone"));
+        }
+        let deadline = call_deadline(context, PHASE_TIMEOUT);
+        match self.find_target(deadline).await? {
+            Some(db_instance) => discard(&self.clients, context, (self.region(), &db_instance), deadline).await,
+            None => Ok(Applied::Accepted { evidence: format!("there is no {}", self.name()) }),
+        }
     }
 
     fn verify_interval(&self) -> Duration {

@@ -18,7 +18,7 @@ use crate::aws::rds::tags::{STEP_TAG, creation_tags, new_tag, sanitize_tag};
 use crate::sdk::action::phases::{call_deadline, single_output};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::failure::WriteFailure;
-use crate::sdk::retention::{Backups, KEPT, keep_backup};
+use crate::sdk::retention::{Backups, KEPT, backup_not_taken, keep_backup};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, TryAction};
 use model::{Applied, Observed, Verified};
 
@@ -121,7 +121,7 @@ impl TryAction for Snapshot {
             Some(cluster) => {
                 Err(ActionError::refused(format!("{instance} is part of {cluster}, and has no snapshots of its own")))
             }
-            None => Ok(Observed::NotDone { evidence: backups.describe(), before: Value::Null }),
+            None => Ok(backup_not_taken(backups.describe())),
         }
     }
 

@@ -3,6 +3,7 @@
 pub(super) mod cluster;
 pub(super) mod cluster_failover;
 pub(super) mod common;
+pub(super) mod copy;
 pub(super) mod fence;
 pub(super) mod instance;
 pub(super) mod promote;

@@ -55,10 +55,22 @@ impl Merge {
     }
 
     /// Returns the condition for the pairs of rows that differ. They are compared as text, since not every type has `=`.
-    fn differing(&self) -> Option<String> {
+    fn unequal_pairs(&self) -> Option<String> {
         let (live, staged) = (self.updatable("l."), self.updatable("s."));
-        (self.mode != RowMode::Missing && self.has_key() && !live.is_empty())
+        (self.has_key() && !live.is_empty())
             .then(|| format!("{} AND ROW({live})::text <> ROW({staged})::text", self.same_key()))
+    }
+
+    /// Returns the condition for the pairs of rows that are updated.
+    fn differing(&self) -> Option<String> {
+        if self.mode == RowMode::Missing { None } else { self.unequal_pairs() }
+    }
+
+    /// Returns the query that counts the rows which differ and are not updated.
+    pub(super) fn count_left_different(&self) -> Option<String> {
+        let Self { own_rows, staged, .. } = self;
+        let pairs = if self.mode == RowMode::Missing { self.unequal_pairs() } else { None };
+        pairs.map(|pairs| format!("SELECT count(*) FROM {own_rows} l, {staged} s WHERE {pairs}"))
     }
 
     /// Returns the queries for the live rows that are deleted or changed.

@@ -4,9 +4,11 @@
 //! without it, the session ends and everything is rolled back.
 
 mod catalog;
+pub(crate) mod differences;
 mod dropped;
 mod large_objects;
 mod merge;
+mod reader;
 
 use std::path::PathBuf;
 use std::time::Instant;
@@ -18,6 +20,7 @@ use super::settings::RowMode;
 use super::tools::{PendingFile, Tools};
 use crate::postgres::client::{Session, parse_count};
 use crate::postgres::quote::{quote_identifier, quote_literal};
+use crate::sdk::action::progress::report;
 use crate::sdk::clients::Failure;
 use crate::sdk::traits::{ActionContext, ActionResult};
 use catalog::{
@@ -33,10 +36,20 @@ const SESSION_SETTINGS: &str = "SET DateStyle = ISO; SET IntervalStyle = postgre
 /// Counts the rows of users that the transaction has changed or deleted, also through foreign keys.
 const CHANGED_ROWS_QUERY: &str = "SELECT coalesce(sum(n_tup_upd + n_tup_del), 0)::text FROM pg_stat_xact_user_tables";
 
+/// Who has selected the rows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Author {
+    /// The configuration.
+    Plan,
+    /// A person, with `failoverd restore`. Only an unprivileged session of the copy evaluates the condition.
+    Operator,
+}
+
 /// What to copy.
 pub(super) struct Request<'a> {
     /// A description of the copy.
     pub(super) source: String,
+    pub(super) author: Author,
     pub(super) tables: &'a [String],
     pub(super) condition: Option<&'a str>,
     pub(super) mode: RowMode,
@@ -67,6 +80,15 @@ fn own_rows(table: &str, tree: &[Relation]) -> String {
     if tree.first().is_some_and(|root| root.is_partitioned) { table.to_owned() } else { format!("ONLY {table}") }
 }
 
+/// Returns the quoted name of the one table that `name` can mean in `source`.
+async fn find_table(copy: &Session, name: &str, source: &str, deadline: Instant) -> Result<String, Failure> {
+    match find_tables(copy, name, deadline).await?.as_slice() {
+        [table] => Ok(table.clone()),
+        [] => Err(Failure::refused(format!("there is no table {name} in {source}"))),
+        several => Err(Failure::refused(format!("{name} can be {}: add its schema", several.join(" or ")))),
+    }
+}
+
 impl Table {
     async fn read(
         copy: &Session,
@@ -76,11 +98,7 @@ impl Table {
         deadline: Instant,
     ) -> Result<Self, Failure> {
         let name = &request.tables[index];
-        let table = match find_tables(copy, name, deadline).await?.as_slice() {
-            [table] => table.clone(),
-            [] => return Err(Failure::refused(format!("there is no table {name} in {}", request.source))),
-            several => return Err(Failure::refused(format!("{name} can be {}: add its schema", several.join(" or ")))),
-        };
+        let table = find_table(copy, name, &request.source, deadline).await?;
         let (tree, live_tree) = (fetch_tree(copy, &table, deadline).await?, fetch_tree(live, &table, deadline).await?);
         let is_dropped = live_tree.is_empty();
         let mut columns = fetch_columns(copy, &table, deadline).await?;
@@ -105,7 +123,10 @@ impl Table {
             staged: format!("pg_temp.failoverd_staged_{index}"),
             columns,
             // The line break ends a comment.
-            condition: format!("({}\n)", request.condition.unwrap_or("true")),
+            condition: format!(
+                "({}\n)",
+                request.condition.filter(|_| request.author == Author::Plan).unwrap_or("true")
+            ),
             mode: if is_dropped { RowMode::Replace } else { request.mode },
         };
         if merge.mode == RowMode::Overwrite && !merge.has_key() {
@@ -201,9 +222,22 @@ impl<'a> Transfer<'a> {
         let settings = format!(
             "{SESSION_SETTINGS}; SET statement_timeout = {timeout_ms}; SET application_name = {name}; SET TimeZone = {zone}"
         );
-        copy.query(&format!("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; {settings}"), deadline).await?;
+        let confined = match self.request.condition.filter(|_| self.request.author == Author::Operator) {
+            Some(condition) => Some((reader::open(&copy, deadline).await?, condition)),
+            None => None,
+        };
+        let begin = format!("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; {settings}");
+        copy.query(&begin, deadline).await?;
+        if let Some((reader, _)) = &confined {
+            reader.query(&begin, deadline).await?;
+        }
         live.query(&format!("BEGIN ISOLATION LEVEL READ COMMITTED; {settings}"), deadline).await?;
-        self.stage(&copy, &live, deadline).await?;
+        match &confined {
+            Some((reader, condition)) => self.stage(reader, &live, Some(condition), deadline).await?,
+            None => self.stage(&copy, &live, None, deadline).await?,
+        }
+        let differing = self.describe_differing(&live, deadline).await?;
+        report("merging the rows; writes to their tables wait");
 
         // Clients queue behind a lock that is waited for, or that a lost daemon holds.
         live.query("SET lock_timeout = '5s'; SET idle_in_transaction_session_timeout = '60s'", deadline).await?;
@@ -212,7 +246,10 @@ impl<'a> Transfer<'a> {
         live.query(&format!("LOCK {} IN SHARE ROW EXCLUSIVE MODE", names.join(", ")), deadline).await?;
         let saved = self.save_replaced(&live, deadline).await?;
         let counts = self.merge(&live, deadline).await?;
-        let mut notes = self.dropped.finish(&live, deadline).await?;
+        // A summary is cut off, and these matter most.
+        let mut notes = differing;
+        notes.extend(self.describe_referring(&live, &counts, deadline).await?);
+        notes.extend(self.dropped.finish(&live, deadline).await?);
         for Table { merge, .. } in &self.tables {
             let count = large_objects::copy_missing(&copy, &live, merge, deadline).await?;
             notes.extend((count > 0).then(|| format!("{count} large objects of {} returned", merge.table)));
@@ -235,10 +272,71 @@ impl<'a> Transfer<'a> {
         Ok(summary)
     }
 
-    async fn stage(&self, copy: &Session, live: &Session, deadline: Instant) -> Result<(), Failure> {
+    /// Returns the option with which changed rows get the values of the copy.
+    fn overwrite_option(&self) -> &'static str {
+        match self.request.author {
+            Author::Plan => "`mode = \"overwrite\"`",
+            Author::Operator => "`--overwrite`",
+        }
+    }
+
+    /// Names the tables with rows that the merge leaves different from the copy. A deletion with `ON DELETE SET NULL`
+    /// changes rows as well, and bringing back only the missing ones would look like a full repair.
+    async fn describe_differing(&self, live: &Session, deadline: Instant) -> Result<Vec<String>, Failure> {
+        let mut counts = Vec::new();
+        for Table { merge, .. } in &self.tables {
+            let Some(query) = merge.count_left_different() else { continue };
+            match live.query_count(&query, deadline).await? {
+                0 => {}
+                count => counts.push(format!("{count} rows of {}", merge.table)),
+            }
+        }
+        if counts.is_empty() {
+            return Ok(counts);
+        }
+        Ok(vec![format!(
+            "{} still differ from the copy: {} brings their values back, and also reverts later updates",
+            counts.join(" and "),
+            self.overwrite_option()
+        )])
+    }
+
+    /// Names the other tables that the deletion of the returned rows has changed through a foreign key.
+    async fn describe_referring(
+        &self,
+        live: &Session,
+        counts: &[[u64; 3]],
+        deadline: Instant,
+    ) -> Result<Vec<String>, Failure> {
+        let refilled = self.tables.iter().zip(counts).filter(|(_, [.., inserted])| *inserted > 0);
+        let refilled = relation_array(refilled.map(|(table, _)| &table.merge.table));
+        let (named, option) = (all_relations(&self.tables), quote_literal(self.overwrite_option()));
+        let sql = format!(
+            "SELECT DISTINCT format('%s refers to %s and was not restored: the deletion may have %s', conrelid::regclass,
+                confrelid::regclass, CASE confdeltype WHEN 'c' THEN 'deleted rows there, so name it too'
+                    ELSE 'cleared those references, so name it too, with ' || {option} END)
+             FROM pg_constraint WHERE contype = 'f' AND conparentid = 0 AND confdeltype IN ('c', 'n', 'd')
+                AND confrelid = ANY ({refilled}) AND conrelid <> ALL ({named})"
+        );
+        live.query_column(&sql, deadline).await
+    }
+
+    /// `own_condition` takes the place of that of each table.
+    async fn stage(
+        &self,
+        copy: &Session,
+        live: &Session,
+        own_condition: Option<&str>,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
         let mut total = 0;
         for Table { merge, tree, .. } in &self.tables {
             let Merge { table, staged, condition, .. } = merge;
+            let condition = match own_condition {
+                Some(text) => reader::enclose(copy, table, text, deadline).await?,
+                None => condition.clone(),
+            };
+            report(&format!("copying the rows of {table}"));
             live.query(&merge.create_staged(), deadline).await?;
             let query = format!("SELECT {} FROM {} l WHERE {condition}", merge.column_list(), own_rows(table, tree));
             total += copy.copy_to_table(&query, live, staged, deadline).await?;

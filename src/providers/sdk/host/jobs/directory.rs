@@ -48,6 +48,8 @@ pub(crate) enum Ending {
     TimedOut,
     /// The daemon stopped it.
     Stopped,
+    /// The supervisor stopped it, because its `guarded_disk` was nearly full.
+    DiskFull,
 }
 
 /// The content of the file `result`. A later release may read it.

@@ -54,6 +54,23 @@ impl Jobs {
         self.socket.as_deref()
     }
 
+    pub(crate) fn root(&self) -> &Path {
+        &self.root
+    }
+
+    /// Stops a job, and blocks until its processes have ended.
+    pub(crate) fn stop_and_wait(&self, id: &JobId) -> io::Result<()> {
+        let (job, deadline) = (self.directory(id), Instant::now() + GRACE + 3 * KILL_TIMEOUT);
+        job.request_stop()?;
+        while job.state()? == JobState::Running {
+            if Instant::now() >= deadline {
+                return Err(io::Error::other("its job does not end"));
+            }
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        Ok(())
+    }
+
     pub(crate) fn directory(&self, id: &JobId) -> JobDirectory {
         JobDirectory::new(&self.root, id)
     }

@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::directory::{Ending, JobDirectory, JobResult, ResultFile};
 use super::log::{LogWriter, read_lines};
 use crate::sdk::failure::{Failure, FailureKind};
+use crate::sdk::host::disk::{RESERVE_BYTES, free_bytes};
 use crate::sdk::host::process::{MARKER_VARIABLE, spawn_failure};
 use crate::sdk::sanitize::redactor::Redactor;
 use crate::sdk::sanitize::secrets;
@@ -46,6 +47,15 @@ pub(crate) struct Request {
     pub(crate) stdin: Option<String>,
     pub(crate) output_limit: u64,
     pub(crate) time_limit: Duration,
+    /// A path whose disk the job must not fill, because the journal may be on it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) guarded_disk: Option<PathBuf>,
+}
+
+impl Request {
+    fn is_short_of_room(&self) -> bool {
+        self.guarded_disk.as_deref().and_then(free_bytes).is_some_and(|free| free < RESERVE_BYTES)
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -156,6 +166,11 @@ impl Job {
                 Some(ending) => break ending,
                 None if request.job.is_stop_requested() => break Ending::Stopped,
                 None if started.elapsed() >= request.time_limit - grace => break Ending::TimedOut,
+                None if request.is_short_of_room() => {
+                    // It would go on writing through the grace period.
+                    signal_descendants(Signal::KILL);
+                    break Ending::DiskFull;
+                }
                 None => {}
             }
         };
