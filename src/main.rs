@@ -44,6 +44,7 @@ fn main() -> ExitCode {
         AnyVerb::Readiness { args, verbose } => {
             block_on(cli::commands::operate::readiness::show(&cli.global, args, *verbose))
         }
+        AnyVerb::Restore(args) => block_on(cli::commands::operate::restore::restore(&cli.global, args)),
         AnyVerb::Released(subcommand) => block_on(cli::dispatch(&cli.global, subcommand)),
     };
     match result {

@@ -95,6 +95,12 @@ pub enum AnyVerb {
         #[arg(long, value_name = "FILE")]
         keep_config: Option<std::path::PathBuf>,
     },
+    /// Bring deleted rows or a dropped table back from a service's backup
+    ///
+    /// It restores a copy as of TIME, and shows for each table the rows that are missing, changed and new. It then asks,
+    /// inserts the missing rows in one transaction, and removes the copy. Later writes stay. Without `--table` it only
+    /// shows the differences, so that you can look for the right time. A time without a zone is in that of this machine.
+    Restore(super::commands::operate::restore::RestoreArgs),
     /// Show whether each plan could run, as of the daemon's last check
     Readiness {
         #[command(flatten)]

@@ -83,6 +83,7 @@ In an incident:
   runs         List the runs, or show one with its steps
   step         Retry, skip, approve or complete a step
   abort        Abort a run and undo its changes
+  restore      Bring deleted rows or a dropped table back from a backup
   declare      Open an incident that no probe can detect
   close        Close an incident that was declared
 
@@ -168,6 +169,7 @@ step skip healthy
 step approve cutover
 step done call-bank
 abort
+restore shop --to 14:29 --table orders --table payments
 declare P0 "A payment key has leaked" --since 20m
 close --note "The key is replaced"
 reprotect shop --watch

@@ -14,6 +14,7 @@ pub mod exit;
 mod help;
 pub(crate) mod manual;
 pub mod options;
+mod past_time;
 mod progress;
 mod reference;
 mod remote;

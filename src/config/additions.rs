@@ -4,12 +4,20 @@ use std::borrow::Cow;
 
 use serde_json::Value;
 
+use kernel::plan::backup::BackupPlan;
 use providers::sdk::config::additions::{Added, Addition};
 use providers::sdk::config::path::{Path, Segment};
 
 /// The added keys of tables other than the parameters of an action, a probe or a receiver. A row such as
 /// `Addition::of::<u32>(&["policy"], "NAME", Added::Value("What it means."))` puts its value into `Loaded::additions`.
-static KEYS: &[Addition] = &[];
+static KEYS: &[Addition] = &[Addition::of::<BackupPlan>(
+    &["plans", "*"],
+    BACKUP_MARK,
+    Added::Value("Generated from `[services.NAME.backup]`. The plan follows that service, and gives way to its moves."),
+)];
+
+/// The key of a plan that works on the backup of a service.
+pub(super) const BACKUP_MARK: &str = "backup_of";
 
 pub(super) fn all() -> Vec<&'static Addition> {
     KEYS.iter().chain(providers::registry::additions()).collect()

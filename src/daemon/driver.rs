@@ -390,6 +390,7 @@ impl EngineDriver {
             kept.extend(taken.map(|taken| (taken, ledger.verified_file(plan).cloned())));
         }
         self.adapters.executor.clients().set_verified_backups(kept);
+        self.adapters.metrics.set_backups(&self.engine.backups(self.clock.now()));
     }
 
     fn address(&mut self, notice: Notice, queue: &mut Vec<AddressedNotice>) {

@@ -13,6 +13,7 @@ use super::drill_guard::Production;
 use crate::store::crash;
 use kernel::journal::state::ledger::Ledger;
 use kernel::model::{Applied, Blocker, CallId, CallOutcome, Epoch, Observed, Phase, StepCall, Verified};
+use providers::postgres::backup::local_copies::LocalCopies;
 use providers::sdk::action::progress::with_progress;
 use providers::sdk::clients::{Clients, with_urgency};
 use providers::sdk::traits::{ActionContext, AnyAction, Authority, CallState, Denied, Kept};
@@ -42,6 +43,7 @@ pub(crate) struct Executor {
     running: HashMap<CallId, RunningCall>,
     next_job_cleanup: Instant,
     kept: Arc<Kept>,
+    copies: LocalCopies,
 }
 
 struct RunningCall {
@@ -83,6 +85,8 @@ impl Executor {
         if let Some(jobs) = clients.jobs() {
             jobs.adopt();
         }
+        let copies = LocalCopies::of(&clients);
+        copies.adopt();
         (
             Self {
                 clients,
@@ -91,6 +95,7 @@ impl Executor {
                 running: HashMap::new(),
                 next_job_cleanup: Instant::now(),
                 kept: Arc::default(),
+                copies,
             },
             receiver,
         )
@@ -158,13 +163,14 @@ impl Executor {
         self.kept.retain(|run| ledger.runs.get(run).is_some_and(|run| run.ended.is_none()));
     }
 
-    /// Stops the jobs that their runs no longer wait for, and removes the files of old ones. This follows the journal
-    /// and not the calls, so that it also works after a crash, and on a member that no longer leads.
+    /// Stops the jobs that their runs no longer wait for, and removes their copies and the files of old ones. This follows
+    /// the journal and not the calls, so that it also works after a crash, and on a member that no longer leads.
     pub(crate) fn reconcile_jobs(&mut self, ledger: &Ledger) {
         let Some(jobs) = self.clients.jobs() else { return };
         jobs.stop_abandoned(|job| {
             ledger.runs.get(&job.run).is_some_and(|run| run.has_abandoned(&job.step, job.attempt))
         });
+        self.copies.reconcile(|run, step| Some(ledger.runs.get(run)?.copy_fate(step)));
         if Instant::now() >= self.next_job_cleanup {
             self.next_job_cleanup = Instant::now() + JOB_CLEANUP_INTERVAL;
             let active: Vec<_> = ledger.active_runs().map(|run| run.id.clone()).collect();

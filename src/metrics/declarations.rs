@@ -153,6 +153,10 @@ declare_metrics! {
         loss_underpredicted_total: IntCounter =
             "Number of failovers that lost more data than predicted, as measured on the old primary.";
         backup_verified_timestamp_seconds: GaugeVec[plan] = "Unix time of the newest backup that a passed drill has restored.";
+        service_backup_declared: IntGaugeVec[service] = "1 if a service that has a database declares a backup, and else 0.";
+        service_backup_test_failed: IntGaugeVec[service] = "1 from a failed test of the service's backup until one passes.";
+        service_backup_overdue_timestamp_seconds: GaugeVec[service] =
+            "Unix time from which the test of the service's backup is overdue, by its schedule.";
         drills_total: IntCounterVec[plan, target, verdict] = "Number of drills that ended.";
         drill_last_timestamp_seconds: GaugeVec[plan, target, verdict] =
             "Unix time of the last drill with this verdict since the daemon started.";

@@ -1,15 +1,18 @@
 //! The methods through which the daemon reports events.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::registry::Metrics;
 use super::values::{gauge_value, unix_seconds};
 use kernel::journal::state::ledger::Ledger;
+use kernel::model::ServiceName;
 use kernel::model::{
     DrillTarget, DrillVerdict, HumanDuration, IncidentId, JournalEntry, PlanName, ProbeName, ProbeObservation,
     RunResult, ScenarioName, WallTime,
 };
 use kernel::plan::RegionOutlook;
+use kernel::report::backup::BackupView;
 
 /// A status update counts as on time up to this late, to allow for an event loop iteration and a disk write.
 const LATENESS_TOLERANCE: HumanDuration = HumanDuration::secs(10);
@@ -77,6 +80,25 @@ impl Metrics {
         match taken {
             Some(taken) => gauge.with_label_values(&[plan.as_str()]).set(unix_seconds(taken)),
             None => drop(gauge.remove_label_values(&[plan.as_str()])),
+        }
+    }
+
+    /// Sets the state of each service's backup.
+    pub(crate) fn set_backups(&self, backups: &BTreeMap<ServiceName, BackupView>) {
+        let events = &self.0.events;
+        events.service_backup_declared.reset();
+        events.service_backup_test_failed.reset();
+        events.service_backup_overdue_timestamp_seconds.reset();
+        for (service, backup) in backups {
+            let labels = [service.as_str()];
+            events
+                .service_backup_declared
+                .with_label_values(&labels)
+                .set(i64::from(*backup != BackupView::NOT_DECLARED));
+            events.service_backup_test_failed.with_label_values(&labels).set(i64::from(backup.has_failed()));
+            if let Some(at) = backup.overdue_at {
+                events.service_backup_overdue_timestamp_seconds.with_label_values(&labels).set(unix_seconds(at));
+            }
         }
     }
 

@@ -7,6 +7,7 @@ use kernel::model::{
     ActionSpec, Aspect, DependencyKind, DependencyLocation, EffectKind, Finding, Health, Plan, PlanName, ProbeName,
     Readiness, RegionName, ScenarioSettings, Step, StepCheck, StepReadiness,
 };
+use kernel::plan::backup::BackupPlan;
 use kernel::report::readiness::PlanDependency;
 use kernel::report::view::StatusView;
 use providers::registry::touches;
@@ -26,6 +27,8 @@ pub(super) enum PlanRole {
     Fence { is_moved: bool },
     /// A plan of a service with `regions`, other than the failover from its active region.
     OtherRoles,
+    /// The test of a backup in its service's active region.
+    Backup,
     /// A plan that only operators run.
     Manual,
 }
@@ -37,6 +40,10 @@ impl PlanRole {
         status: Option<&StatusView>,
         summary: &StatusSummary,
     ) -> Self {
+        if let Some(mark) = BackupPlan::of(plan) {
+            let active = status.and_then(|status| status.placement(&mark.service)).map(|placement| &placement.active);
+            return if mark.applies(active) { Self::Backup } else { Self::OtherRoles };
+        }
         let name = Some(&plan.name);
         // Returns whether any scenario that names the plan under this key is failed over, or `None` if none names it.
         let is_moved = |key: fn(&ScenarioSettings) -> Option<&PlanName>| {
@@ -99,7 +106,7 @@ impl PlanRole {
             let Some(spec) = step.work.action() else { return self == Self::OtherRoles };
             let rejoins = spec.kind.as_str().ends_with(".follow");
             match self {
-                Self::Failover => false,
+                Self::Failover | Self::Backup => false,
                 Self::OtherRoles => true,
                 Self::Failback { is_moved: false } => spec.effect != EffectKind::Route,
                 // The old primary is down, or a standby, unless it has just returned.

@@ -12,6 +12,7 @@ use super::differences::{RollingChanges, compare_releases};
 use super::inputs::ReadinessConfig;
 use super::peer_certificates::PeerCertificates;
 use super::precheck::PlannedRun;
+use super::recovery_time::with_newest_time;
 use super::status_checks::{check_probe, status_findings};
 use super::summary::StatusSummary;
 use super::targets::compare_targets;
@@ -243,10 +244,14 @@ impl Evaluator {
     ) -> StepReadiness {
         let result = match &step.work {
             Work::VerifyProbe { probe, .. } => check_probe(probe, status),
-            Work::Action(spec) => match deferral_reason(step, spec) {
-                Some(result) => result,
-                None => self.check_action(config, plan, step, spec).await,
-            },
+            Work::Action(written) => {
+                let newest = with_newest_time(written);
+                let spec = newest.as_ref().unwrap_or(written);
+                match deferral_reason(step, spec) {
+                    Some(result) => result,
+                    None => self.check_action(config, plan, step, spec).await,
+                }
+            }
             Work::Wait { .. } | Work::Approval { .. } | Work::Gather { .. } | Work::Task { .. } => StepCheck::Own,
         };
         StepReadiness { step: step.name.clone(), kind: step.work.kind(), looked: result }

@@ -14,6 +14,7 @@ use kernel::model::{
     Dependency, DependencyKind, DependencyLocation, EffectKind, FailureDomain, Plan, PlanName, RegionName,
     ScenarioSettings, ServiceName,
 };
+use kernel::plan::backup::{BackupPlan, BackupUse};
 use kernel::plan::layout::{DaemonPlace, Layout};
 use kernel::plan::{Parts, home_region, is_pilot_light};
 use providers::notify::NotifyRoute;
@@ -163,7 +164,11 @@ impl ReadinessConfig {
             losses: loaded.settings.scenarios.iter().filter_map(loss).collect(),
             scenarios_by_plan,
             table: file.readiness.clone(),
-            plans: loaded.settings.plans.clone(),
+            // The other plans on a backup need what its test needs.
+            plans: (loaded.settings.plans.iter())
+                .filter(|plan| BackupPlan::of(plan).is_none_or(|mark| mark.does == BackupUse::Test))
+                .cloned()
+                .collect(),
             scenarios: loaded.settings.scenarios.clone(),
             primaries: primaries.map(|(name, _)| name.as_str().into()).collect(),
             own: vec![Dependency {

@@ -23,6 +23,7 @@ mod packed;
 mod peer_certificates;
 mod precheck;
 pub(crate) mod receivers;
+mod recovery_time;
 mod standbys;
 mod status_checks;
 mod summary;

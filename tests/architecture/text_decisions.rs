@@ -63,6 +63,7 @@ const READERS: [(&str, &[&str]); 7] = [
             "decide::regions::source::discards",
             "engine::commands::moves::reprotect::check_reprotect",
             "journal::state::values::is_disposable",
+            "journal::state::values::makes_copy",
             "run::placement::outcome::from_run",
         ],
     ),

@@ -7,6 +7,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
+use super::backup::BackupTable;
 use super::{ConditionConfig, DrillTable, FenceNeed, LowerLayersFirst};
 use kernel::model::{HumanDuration, Mode, OnNoAnswer, Severity};
 use providers::registry::parts::PARTS;
@@ -94,11 +95,15 @@ pub(crate) struct Declaration {
     pub drills: Option<Value>,
     /// How often a drill must pass. If none has passed for this long, `failoverd matrix` shows the service as overdue.
     pub drill_every: Option<HumanDuration>,
+    /// The backups that you take of its PostgreSQL database, for `failoverd restore` and a scheduled test.
+    #[schemars(schema_with = "backup_schema")]
+    #[serde(default)]
+    pub backup: Option<Value>,
 }
 
 impl Declaration {
     /// The keys whose presence makes a service a declared one. `regions` is also a key of other services.
-    pub(crate) const KEYS: [&str; 23] = [
+    pub(crate) const KEYS: [&str; 24] = [
         "active",
         "health",
         "database",
@@ -122,6 +127,7 @@ impl Declaration {
         "steps",
         "drills",
         "drill_every",
+        "backup",
     ];
 
     /// Returns the tables of one tier's parts, by kind.
@@ -201,6 +207,15 @@ pub(crate) enum UserStage {
 
 fn health_schema(generator: &mut SchemaGenerator) -> Schema {
     json_schema!({ "anyOf": [generator.subschema_for::<SecretText>(), { "type": "object" }] })
+}
+
+fn backup_schema(generator: &mut SchemaGenerator) -> Schema {
+    let mut table = BackupTable::json_schema(generator).to_value();
+    if let Some(Value::Object(keys)) = table.get_mut("properties") {
+        keys.values_mut().for_each(allow_table_by_region);
+    }
+    generator.definitions_mut().insert("BackupTable".to_owned(), table);
+    json_schema!({ "$ref": "#/$defs/BackupTable" })
 }
 
 fn database_schema(generator: &mut SchemaGenerator) -> Schema {

@@ -1,5 +1,6 @@
 //! The raw types that the TOML file is deserialized into, before cross-section validation.
 
+pub(crate) mod backup;
 mod console;
 mod counts;
 pub(crate) mod declaration;

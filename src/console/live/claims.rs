@@ -15,7 +15,12 @@ pub(super) fn lines(cx: &Inputs<'_>) -> Vec<Line> {
         let unproved = cx.services.iter().filter_map(|service| {
             Some((Tone::Plain, service.name, format!("not proved: {}", service.unproved()?.evidence)))
         });
-        return merge_alike(unproved.collect());
+        let backups = cx.services.iter().filter_map(|service| {
+            let own = service.claims?;
+            let backup = own.backup.as_ref().filter(|backup| backup.needs_attention(cx.now))?;
+            Some((Tone::Warn, service.name, format!("backup: {}", backup.describe(&own.service, cx.now))))
+        });
+        return merge_alike(backups.chain(unproved).collect());
     };
     let line = |ClaimView { claim, state, evidence, at, .. }: &ClaimView| {
         let tone = match state {
@@ -25,5 +30,10 @@ pub(super) fn lines(cx: &Inputs<'_>) -> Vec<Line> {
         };
         Line::new(tone, format!("{claim}: {state}: {evidence} ({} ago).", format_whole_seconds(cx.now.since(*at))))
     };
-    service.claims.iter().flat_map(|own| &own.claims).map(line).collect()
+    let backup = service.claims.and_then(|own| {
+        let backup = own.backup.as_ref()?;
+        let tone = if backup.needs_attention(cx.now) { Tone::Warn } else { Tone::Plain };
+        Some(Line::new(tone, format!("Backup: {}.", backup.describe(&own.service, cx.now))))
+    });
+    service.claims.iter().flat_map(|own| &own.claims).map(line).chain(backup).collect()
 }

@@ -79,7 +79,12 @@ impl<'a> Knowledge<'a> {
         let of_service = |(protection, broken): (&Protection, &BrokenClaims)| {
             let service = &protection.service;
             let claims = judge.of_service(protection, broken, failovers.get(service).map_or(&[], Vec::as_slice));
-            ServiceClaims { service: service.clone(), claims, unlike: unlike.remove(service).unwrap_or_default() }
+            ServiceClaims {
+                service: service.clone(),
+                claims,
+                unlike: unlike.remove(service).unwrap_or_default(),
+                backup: None,
+            }
         };
         self.status.protection.iter().zip(broken).map(of_service).collect()
     }

@@ -95,6 +95,7 @@ mod tests {
             details: Vec::new(),
         };
         let services = ["cart", "shop"].map(|name| ServiceClaims {
+            backup: None,
             service: name.into(),
             claims: vec![claim.clone()],
             unlike: Vec::new(),

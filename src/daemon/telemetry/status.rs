@@ -53,7 +53,9 @@ impl StatusPublisher {
     /// Builds the claims behind each service's protection. Their texts cost too much to be part of every status.
     pub(crate) fn build_claims(&self, engine: &Engine, now: Now) -> Vec<ServiceClaims> {
         let (status, broken) = self.build(engine, now);
-        self.readiness.claims(engine, now, &status, &broken)
+        let (mut claims, mut backups) = (self.readiness.claims(engine, now, &status, &broken), engine.backups(now));
+        claims.iter_mut().for_each(|own| own.backup = backups.remove(&own.service));
+        claims
     }
 
     fn build(&self, engine: &Engine, now: Now) -> (StatusView, Vec<BrokenClaims>) {

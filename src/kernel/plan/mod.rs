@@ -1,6 +1,8 @@
 //! Values derived from the settings alone: step order, critical path and detection time.
 
 pub(crate) mod application;
+#[doc(hidden)]
+pub mod backup;
 pub(crate) mod correlation;
 mod detection_time;
 pub(crate) mod edit;

@@ -15,6 +15,7 @@ use crate::model::{
     DrillSettings, DrillTarget, DrillVerdict, HumanDuration, PlanName, RunId, ScenarioName, ScenarioSettings, Settings,
     Severity, WallTime,
 };
+use crate::plan::backup::BackupPlan;
 use crate::plan::service_index::ServiceIndex;
 use crate::plan::{RecordTtl, RegionOutlook, predict_regions, recovery_budgets};
 
@@ -288,6 +289,8 @@ fn drill_view(settings: &Settings, ledger: &Ledger, drill: &DrillSettings, now: 
     let is_on_target = |(_, run): &RunOutcome| run.drill.as_ref() == Some(target);
     let drills: Vec<RunOutcome> = ledger.index.outcomes.for_plan(plan).filter(is_on_target).collect();
     let is_resting = settings.scenario_of_plan(plan).is_some_and(|scenario| !is_current(ledger, scenario));
+    let is_resting = is_resting
+        || BackupPlan::of(&drill.plan).is_some_and(|mark| !mark.applies(ledger.active_region(&mark.service)));
     let schedule = if is_resting { None } else { drill.schedule.as_ref() };
     DrillView {
         plan: plan.clone(),

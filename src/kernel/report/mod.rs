@@ -1,5 +1,7 @@
 //! Reports and views derived from the journal.
 
+#[doc(hidden)]
+pub mod backup;
 mod chained_record;
 pub(crate) mod chart;
 pub mod event;

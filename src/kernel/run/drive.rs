@@ -9,6 +9,7 @@ use crate::model::indexes::StepIndex;
 use crate::model::{Blocker, CallId, CallOutcome, Gate, Hold, JournalEntry, Now, Phase, PolicyDecision, RunResult};
 use crate::notify::context::Emitter;
 use crate::run::abandon::abandon;
+use crate::run::backup::give_way_to_move;
 use crate::run::context::RunContext;
 use crate::run::drills::lifecycle::drive_drill;
 use crate::run::finish::end_run;
@@ -73,7 +74,7 @@ fn drive_once(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, barriers: 
     {
         return progress;
     }
-    if abort_together(cx, now, &driver.run) {
+    if abort_together(cx, now, &driver.run) || give_way_to_move(cx, now, &driver.run) {
         return true;
     }
     let run = cx.journal.run(&driver.run);

@@ -7,6 +7,7 @@ use crate::decide::sizes::differences::compare_after_run;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::{Applied, EffectKind, Importance, JournalEntry, NoticeKind, Now, RunResult};
 use crate::notify::context::Emitter;
+use crate::plan::backup::BackupPlan;
 use crate::run::context::RunContext;
 use crate::run::placement::outcome::{describe_end, record_results};
 use crate::run::resize::outcome::record_resize;
@@ -14,6 +15,7 @@ use crate::run::state::driver::Driver;
 use crate::run::steps::end::run_time;
 use crate::wording::RunFact;
 use crate::wording::advice::Advice;
+use crate::wording::endings::left_copy;
 
 pub(crate) fn end_run(cx: &mut RunContext<'_>, now: Now, driver: &Driver, result: RunResult) {
     let is_resize = cx.journal.run(&driver.run).is_resize();
@@ -33,7 +35,8 @@ pub(crate) fn end_run(cx: &mut RunContext<'_>, now: Now, driver: &Driver, result
     compare_after_run(&mut cx.decide_context(), now, &driver.run, result);
     let Some(run) = cx.journal.ledger().runs.get(&driver.run) else { return };
     let recovered = run.recovered_at().unwrap_or(now.wall);
-    let (cause, remaining) = (run.abort_cause(), not_undone(run));
+    let (cause, remaining) = (run.abort_cause(), with_left_copies(run, &not_undone(run)));
+    let remaining: Vec<&str> = remaining.iter().map(String::as_str).collect();
     let subject = match result {
         _ if run.is_scheduled() => RunFact::ScheduledEnded { cause }.of(&run.id),
         RunResult::Done => {
@@ -50,6 +53,8 @@ pub(crate) fn end_run(cx: &mut RunContext<'_>, now: Now, driver: &Driver, result
         RunResult::Aborted => RunFact::Aborted { cause, remaining: &remaining, advice: &advice }.of(&run.id),
     };
     let is_routine = result == RunResult::Done && (run.purpose.is_automatic_failback() || run.is_scheduled());
+    // Somebody is watching a restore of rows, and may try several times.
+    let is_routine = is_routine || (BackupPlan::of(&run.plan).is_some() && run.failed_compensations().is_empty());
     let importance = if is_routine { Importance::Info } else { Importance::Page };
     let (importance, subject) = describe_end(cx.inputs(), run, result).unwrap_or((importance, subject));
     let id = run.id.clone();
@@ -71,4 +76,15 @@ fn not_undone(run: &RunLedger) -> Vec<&str> {
         .filter(|index| run.plan.steps[**index].work.action().is_none_or(|spec| spec.effect != EffectKind::Verify))
         .map(|index| run.plan.steps[*index].name.as_str())
         .collect()
+}
+
+/// Returns the names of these steps. One that could not remove its copy comes with the reason, which names the copy.
+pub(crate) fn with_left_copies(run: &RunLedger, steps: &[&str]) -> Vec<String> {
+    let failed = run.failed_compensations();
+    let describe = |name: &&str| {
+        let is_own =
+            |(index, _): &&(_, String)| run.makes_copy(*index) && run.plan.steps[*index].name.as_str() == *name;
+        failed.iter().find(is_own).map_or_else(|| (*name).to_owned(), |(_, reason)| left_copy(name, reason))
+    };
+    steps.iter().map(describe).collect()
 }

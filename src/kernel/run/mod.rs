@@ -1,6 +1,7 @@
 //! Executes plans as runs and drills.
 
 pub(crate) mod abandon;
+pub(crate) mod backup;
 pub(crate) mod budgets;
 pub(crate) mod context;
 pub(crate) mod drain;

@@ -10,6 +10,7 @@ use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;
 use crate::model::{Applied, Importance, MonoTime, NoticeKind, Now, Purpose, Work};
 use crate::notify::context::Emitter;
+use crate::plan::backup::BackupPlan;
 use crate::plan::critical_path;
 use crate::report::run_schedule::PATIENCE;
 use crate::run::context::RunContext;
@@ -30,8 +31,8 @@ const MAX_STALL: Duration = Duration::from_secs(30);
 pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) {
     driver.overdue.wake = None;
     let Some(run) = cx.journal.ledger().runs.get(&driver.run) else { return };
-    if run.purpose.is_background() {
-        // It pages when it fails.
+    if run.purpose.is_background() || BackupPlan::of(&run.plan).is_some() {
+        // No outage waits for it.
         return;
     }
     if run.is_reprotect() {

@@ -11,6 +11,7 @@ use crate::model::settings::index_by_name;
 use crate::model::{
     AdjustmentKind, CallId, MonoTime, Phase, Plan, PlanName, Purpose, RunId, ScenarioName, Settings, WallTime,
 };
+use crate::plan::backup::BackupPlan;
 use crate::run::guards::approvers::ApprovalRequirements;
 use crate::run::parameters::ActionFacts;
 use crate::run::parameters::touched_by;
@@ -88,6 +89,11 @@ impl Runs {
         let starts =
             [self.drill_schedule.wake, self.drill_schedule.plan_wake, switchover, self.next_resize, self.waiting.wake];
         self.drivers.iter().filter_map(Driver::earliest_wake).chain(starts.into_iter().flatten())
+    }
+
+    /// Returns the time at which the drill at this position is due, if that is known.
+    pub(crate) fn drill_due_at(&self, index: usize) -> Option<WallTime> {
+        self.drill_schedule.next.get(index)?.at
     }
 
     /// Returns the driver of a run, if the run is active.
@@ -205,7 +211,10 @@ impl Runs {
             let earlier = self.resources.overlapping(touch);
             shared.extend(earlier.into_iter().map(|with| SharedStep { step: *step, with: with.clone() }));
         }
-        touches.into_iter().for_each(|(step, touch)| self.resources.insert(touch, (run.id.clone(), step)));
+        // No run waits for a restore of rows, which may last for hours and gives way to a move.
+        if BackupPlan::of(&run.plan).is_none() {
+            touches.into_iter().for_each(|(step, touch)| self.resources.insert(touch, (run.id.clone(), step)));
+        }
         shared.dedup();
         if run.resize().is_some_and(|resize| resize.change == AdjustmentKind::Disconnect) {
             // It changes no data, and a rejoin may take hours.

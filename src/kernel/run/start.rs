@@ -20,6 +20,7 @@ use crate::model::{
     RunKind, ScenarioSettings, Settings, Step,
 };
 use crate::notify::context::Emitter;
+use crate::plan::backup::BackupPlan;
 use crate::plan::moves::{moves, steps_before};
 use crate::plan::router_check::{insert_router_checks, router_checks};
 use crate::run::abandon::abandon;
@@ -149,6 +150,7 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, 
     .of(&run);
     let is_routine = started.is_planned_switchover()
         || purpose.is_automatic_failback()
+        || BackupPlan::of(&started.plan).is_some()
         || started.is_own_reinstatement()
         || is_standby_run(cx.inputs(), started)
         || cx.journal.ledger().lead_of(started).is_some();

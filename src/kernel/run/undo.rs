@@ -183,6 +183,7 @@ fn next_to_undo(run: &RunLedger, relied_on: &BTreeSet<(RunId, StepIndex)>) -> Op
             StepState::Intended | StepState::Undone(_) => false,
         };
         let is_needed = !relied_on.is_empty() && relied_on.contains(&(run.id.clone(), *index));
+        let is_needed = is_needed || (run.makes_copy(*index) && run.may_have_sent_clients());
         may_be_in_effect && !is_needed && !step.before.is_null() && (!run.is_drill() || may_undo_in_drill(&step.state))
     })
 }

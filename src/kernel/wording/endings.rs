@@ -7,6 +7,11 @@ use super::headline::optional;
 use crate::model::detection::extent::format_names;
 use crate::model::{Condition, Hold, ProbeName, RegionName, RunId, ServiceName};
 
+/// Names a step whose copy could not be removed.
+pub(crate) fn left_copy(step: &str, reason: &str) -> String {
+    format!("{step} ({reason})")
+}
+
 /// The reason that an `AbortCause` stores as text.
 #[derive(Debug)]
 pub(crate) enum AbortReason<'a> {

@@ -4,11 +4,13 @@ use clap::Args;
 
 use super::watch::start_run;
 use crate::cli::context::{Context, confirm, now};
-use crate::cli::exit::{Failure, not_found};
+use crate::cli::exit::{Failure, not_found, print_stderr};
 use crate::cli::options::RegionArgs;
 use crate::cli::render::operate::drill::{render_confirmation, render_drills};
 use crate::cli::service_names::failover_scenario;
 use kernel::OperatorCommand;
+use kernel::model::PlanName;
+use kernel::plan::backup::{BackupUse, TEST_TARGET};
 use kernel::wording::names::PlanNames;
 
 /// `failoverd drill`.
@@ -20,7 +22,7 @@ pub struct DrillArgs {
     /// Rehearse a whole region
     #[command(flatten)]
     pub of: RegionArgs,
-    /// Drill of the plan to run; optional if the plan has only one
+    /// Drill of the plan to run; optional if the plan has only one. `backup` tests the backup of a service
     #[arg(long, value_name = "NAME", conflicts_with = "list")]
     pub target: Option<String>,
     /// List the drills, with the next date and the last result of each
@@ -46,7 +48,15 @@ pub(crate) async fn drill(context: &Context, args: &DrillArgs) -> Result<(), Fai
     let mut plan = plan.clone();
     if view.drills.iter().all(|drill| drill.plan.as_str() != plan) {
         let status = context.client.status().await?;
-        if let Some(failover) = failover_scenario(&status, &plan)?.and_then(|scenario| scenario.plan.as_ref()) {
+        let failover = failover_scenario(&status, &plan)?.and_then(|scenario| scenario.plan.as_ref());
+        let has_drill = |name: &PlanName| view.drills.iter().any(|drill| drill.plan == *name);
+        let is_backup = args.target.as_ref().map_or(!failover.is_some_and(has_drill), |target| target == TEST_TARGET);
+        let test =
+            status.placement(&plan.as_str().into()).map(|own| BackupUse::Test.plan_name(&plan, own.active.as_str()));
+        if let Some(test) = test.filter(|test| is_backup && has_drill(test)) {
+            return test_backup(context, args, (&plan, test)).await;
+        }
+        if let Some(failover) = failover {
             plan = failover.to_string();
         }
     }
@@ -64,4 +74,23 @@ pub(crate) async fn drill(context: &Context, args: &DrillArgs) -> Result<(), Fai
     }
     let command = OperatorCommand::Drill { plan: plan.as_str().into(), target: args.target.as_deref().map(Into::into) };
     start_run(context, command, args.watch).await
+}
+
+/// Starts the test of a service's backup, once no other drill runs.
+async fn test_backup(context: &Context, args: &DrillArgs, (service, plan): (&str, PlanName)) -> Result<(), Failure> {
+    if !args.yes {
+        confirm(&format!("Restore a copy of {service} from its backup now? The copy is removed afterwards."))?;
+    }
+    let (command, mut awaited) = (OperatorCommand::Drill { plan, target: Some(TEST_TARGET.into()) }, None);
+    loop {
+        let status = context.client.status().await?;
+        match status.active_runs().iter().find(|run| run.drill_on.is_some()) {
+            None => return start_run(context, command, args.watch).await,
+            Some(run) if awaited.as_ref() != Some(&run.id) => {
+                print_stderr(&format!("waiting for the drill {} to end\n", run.id));
+                awaited = Some(run.id.clone());
+            }
+            Some(_) => tokio::time::sleep(std::time::Duration::from_millis(500)).await,
+        }
+    }
 }

@@ -11,6 +11,8 @@ pub(crate) mod incidents;
 pub mod mode;
 pub mod readiness;
 pub(crate) mod region;
+#[doc(hidden)]
+pub mod restore;
 pub(crate) mod runs;
 pub mod services;
 pub(crate) mod status;

@@ -10,6 +10,7 @@ use crate::cli::render::time::timestamp;
 use kernel::model::response::saved_copy::SavedCopy;
 use kernel::model::time_format::{format_span, format_whole_seconds};
 use kernel::model::{HumanDuration, RegionName, ServiceName, WallTime};
+use kernel::report::backup::BackupView;
 use kernel::report::outage_text::describe_outage;
 use kernel::report::protection::{Protection, Reason, Unprotected};
 use kernel::report::service_status::{ServiceStatus, ServiceStatuses};
@@ -41,6 +42,9 @@ pub(crate) struct ServiceSummary<'a> {
     unprotected: Option<&'a Unprotected>,
     /// The five claims that make up its protection.
     claims: &'a [ClaimView],
+    /// What the tests of its backup have shown, if it has a database.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    backup: Option<&'a BackupView>,
     /// The sentence for a service that is protected, with a claim that is not proved.
     #[serde(skip)]
     unproved: Option<String>,
@@ -91,6 +95,7 @@ pub(crate) fn summarize_services<'a>(
         ServiceSummary {
             service,
             claims: claims.map_or(&[], |own| &own.claims),
+            backup: claims.and_then(|own| own.backup.as_ref()),
             unlike: claims.map_or(&[], |own| &own.unlike),
             unproved: claims.and_then(ServiceClaims::describe_unproved).filter(|_| unprotected.is_none()),
             down: status.is_some_and(ServiceStatus::is_down),
@@ -163,6 +168,14 @@ pub(crate) fn render_services(services: &[ServiceSummary<'_>], now: WallTime, st
         notes.extend(unproved.iter().filter_map(|summary| summary.unproved.clone()));
     }
     for summary in services {
+        if let Some(backup) = summary.backup.filter(|backup| backup.needs_attention(now)) {
+            notes.push(match backup.has_failed() {
+                true => format!("the test of {}'s backup has failed", summary.service),
+                false => format!("the test of {}'s backup is overdue", summary.service),
+            });
+        }
+    }
+    for summary in services {
         let standbys = summary.standbys.iter().map(|standby| match standby.state {
             _ if summary.destination == Some(standby.region.as_str()) => format!("{} (taking over)", standby.region),
             StandbyState::Ready if summary.unlike.contains(&standby.region) => format!("{} (differs)", standby.region),
@@ -218,6 +231,10 @@ pub(crate) fn render_claims(summary: &ServiceSummary<'_>, now: WallTime, style: 
         for detail in details {
             text += &format!("  {}\n", sanitize(detail));
         }
+    }
+    if let Some(backup) = summary.backup {
+        let tone = if backup.needs_attention(now) { Tone::Bad } else { Tone::Plain };
+        text += &format!("Backup: {}\n", style.paint(tone, &sanitize(&backup.describe(summary.service, now))));
     }
     if text.is_empty() { text } else { style.wrap(&format!("\n{text}")) }
 }

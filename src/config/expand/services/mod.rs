@@ -4,6 +4,7 @@
 //! its origin, so that their diagnostics point at the line that the user wrote.
 
 mod all_active;
+mod backup;
 mod compute;
 mod database_names;
 mod followers;
@@ -85,6 +86,7 @@ pub(super) fn expand(tree: &mut Value, report: &mut Report<'_>) -> (Order, Outli
             database_names::warn_of_database_names(&service, report);
             old_region::warn(&service, report);
         }
+        backup::generate(&service, &mut output, report);
         service.parts.iter().for_each(|part| part.validate_identity(report));
         add_default_regions(&service, &mut regions);
         health_switches::collect(&service, &mut switches, report);

@@ -73,6 +73,20 @@ impl Output {
         Some(name)
     }
 
+    /// Adds a plan whose steps are complete, with their order.
+    pub(super) fn add_ordered_plan(
+        &mut self,
+        name: &str,
+        table: Value,
+        order: Vec<String>,
+        origin: Arc<dyn Origin>,
+        report: &mut Report<'_>,
+    ) {
+        step_lists::reject_for_generated(name, report);
+        self.order.insert(name.to_owned(), order);
+        self.add("plans", name, table, origin, report);
+    }
+
     /// Merges the tables into `root`, and returns the order of the steps. Keys that the user wrote take precedence.
     pub(super) fn merge_into(self, root: &mut Map<String, Value>) -> Order {
         for ((section, name), table) in self.tables {

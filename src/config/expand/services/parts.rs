@@ -289,7 +289,12 @@ impl DeclaredPart {
         Arc::clone(&candidates.into_iter().max_by_key(matches).unwrap_or(usual).origin)
     }
 
-    fn add_identity(&self, table: &mut Map<String, Value>, region: usize) {
+    /// Returns `role_arn`, `external_id` and `profile` in a region, as far as they are set.
+    pub(super) fn identity(&self, region: usize) -> &Map<String, Value> {
+        &self.regions[region].identity
+    }
+
+    pub(super) fn add_identity(&self, table: &mut Map<String, Value>, region: usize) {
         self.calls_aws.set(true);
         for (key, value) in &self.regions[region].identity {
             table.entry(key).or_insert_with(|| value.clone());
@@ -322,7 +327,7 @@ pub(super) fn acted_on(stage: Stage, change: Move) -> usize {
 }
 
 /// Drops the nulls of tables, which TOML cannot express.
-fn without_nulls(value: Value) -> Value {
+pub(super) fn without_nulls(value: Value) -> Value {
     match value {
         Value::Array(items) => items.into_iter().map(without_nulls).collect(),
         Value::Object(table) => table

@@ -60,7 +60,9 @@ impl<'a> Service<'a> {
         if report.has_errors_below(&at.key("regions")) {
             return None;
         }
-        for key in ["health", "database", "compute", "traffic", "when", "unless", "requires", "steps", "drills"] {
+        for key in
+            ["health", "database", "compute", "traffic", "when", "unless", "requires", "steps", "drills", "backup"]
+        {
             let has_from = matches!(key, "steps" | "drills");
             let validator = Validator { regions: &declaration.regions, known: &context.regions, has_from };
             validator.validate(&table[key], &at.key(key), report);

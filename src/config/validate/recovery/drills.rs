@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::drill_copies::discard_restored_data;
 use crate::config::expand::drills::{CLEANUP, split_plan_name};
 use crate::config::raw::{DrillBlocked, DrillTable, File};
 use crate::config::validate::Names;
@@ -66,7 +67,7 @@ pub fn validate(
         providers::sdk::config::validators::validate_name_key(report, &at, &target);
         plan.name = plan_name.as_str().into();
         mark_steps(report, &at, table, &mut plan);
-        discard_restored_data(&mut plan, table);
+        discard_restored_data(report, &at, &mut plan, table);
         let drill = DrillSettings {
             plan,
             terms: DrillTerms {
@@ -109,19 +110,6 @@ fn validate_unattended(report: &mut Report<'_>, at: &Path, plan: &Plan, scenario
     }
     if let Err(reason) = plan.bind(&Arguments::new()) {
         report.error("missing_parameter", at, reason, "give it a `default`");
-    }
-}
-
-/// Keeps a drill from leaving data behind: what its restore replaces, or else the restored database, unless the drill
-/// has a cleanup of its own.
-fn discard_restored_data(plan: &mut Plan, table: &DrillTable) {
-    for step in &mut plan.steps {
-        if let Work::Action(spec) = &mut step.work
-            && let Some(restore) = spec.params.pointer_mut("/postgres/restore")
-            && (restore["clean"] == true || table.cleanup.is_none())
-        {
-            restore["discard"] = true.into();
-        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Validation of the sections that respond to an outage: scenarios, plans, steps, drills and recovery objectives.
 
+mod drill_copies;
 pub mod drills;
 pub mod objectives;
 pub mod plans;

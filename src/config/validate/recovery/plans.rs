@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde::Deserialize as _;
+
 use super::steps::{StepBuilder, build_parameter};
+use crate::config::additions::BACKUP_MARK;
 use crate::config::expand::Order;
 use crate::config::expand::references::References;
 use crate::config::raw::{FenceNeed, File, ParameterTable, PlanTable, RegionRole, Step as StepTable};
@@ -10,6 +13,7 @@ use crate::config::validate::Names;
 use crate::config::validate::detection::conditions::Resolver;
 use kernel::model::{EffectKind, OnError, Parameter, Plan, Step, StepName, Work};
 use kernel::plan as arithmetic;
+use kernel::plan::backup::BackupPlan;
 use providers::registry::require_dump_formats;
 use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::diagnostics::suggest;
@@ -107,6 +111,9 @@ fn validate_plan(mut builder: StepBuilder<'_, '_>, report: &mut Report<'_>, at: 
     validate_destructive_steps(report, &steps_at, &plan, &builder.destroys);
     super::step_outputs::validate(report, &steps_at, &plan, &builder.outputs);
     require_dump_formats(&mut plan);
+    if let Ok(mark) = BackupPlan::deserialize(report.additions().at(&at.key(BACKUP_MARK))) {
+        mark.mark(&mut plan);
+    }
     plan
 }
 

@@ -24,6 +24,8 @@ use crate::model::{
     Arguments, DrillSettings, DrillTarget, Hold, HumanDuration, Mode, Now, Plan, PlanName, Purpose, Requester, RunKind,
     ScenarioSettings, ServiceName, Settings, Step,
 };
+use crate::plan::backup::{BackupPlan, BackupUse};
+use crate::run::backup::is_moving;
 use crate::run::context::RunContext;
 use crate::run::drills::start::{start_drill, synthetic_scenario};
 use crate::run::parameters::bind_parameters;
@@ -81,6 +83,10 @@ pub(crate) fn execute(
     refuse_reprotect_plan(cx.settings, name)?;
     let plan = bind_parameters(plan, parameters, cx.runs.facts())
         .map_err(|error| Refusal::new(StartRefusal::InvalidArguments { error: &error }))?;
+    if let Some(mark) = BackupPlan::of(&plan) {
+        let scenario = scenario_for_backup(cx, &mark, &plan)?;
+        return start_manual_run(cx, now, by, &scenario, plan, command);
+    }
     let scenario = match scenario_moved_by(cx.settings, cx.journal.ledger(), &plan) {
         Some((scenario, MoveKind::Back)) => return start_failback(cx, now, by, &scenario, plan, command),
         Some((scenario, MoveKind::Away)) => Some(scenario),
@@ -98,6 +104,29 @@ pub(crate) fn execute(
         ScenarioSettings { service, mode: mode.unwrap_or(Mode::Auto), ..synthetic_scenario(cx.settings, &plan) }
     });
     start_manual_run(cx, now, by, &scenario, plan, command)
+}
+
+/// Returns the scenario for a run on a service's backup. One that changes rows has the mode and the approvals of the
+/// service.
+fn scenario_for_backup(cx: &RunContext<'_>, mark: &BackupPlan, plan: &Plan) -> Result<ScenarioSettings, Refusal> {
+    refuse_other_region(cx, mark)?;
+    let mut scenario = ScenarioSettings { service: mark.lane(), ..synthetic_scenario(cx.settings, plan) };
+    if mark.does == BackupUse::Rows {
+        for (_, own) in cx.decider.services().scenarios(cx.settings, &mark.service) {
+            scenario.approvals = scenario.approvals.max(cx.decider.required_approvals(own));
+            if own.mode == Mode::AlertOnly && own.regions.is_some() {
+                scenario.mode = Mode::AlertOnly;
+            }
+        }
+    }
+    Ok(scenario)
+}
+
+fn refuse_other_region(cx: &RunContext<'_>, mark: &BackupPlan) -> Result<(), Refusal> {
+    if is_moving(cx.journal.ledger(), mark) {
+        return Err(Refusal::new(StartRefusal::BackupOfOtherRegion { service: &mark.service, region: &mark.region }));
+    }
+    Ok(())
 }
 
 /// Returns the service whose resources a plan without a scenario changes, so that its run excludes other runs of
@@ -209,6 +238,7 @@ pub(crate) fn start_manual_drill(
     target: Option<&DrillTarget>,
 ) -> Result<Answer, Refusal> {
     let drill = choose_drill(cx.settings, plan, target)?;
+    BackupPlan::of(&drill.plan).iter().try_for_each(|mark| refuse_other_region(cx, mark))?;
     let run = start_drill(cx, now, Requester::Operator { by: by.name().to_owned() }, drill)?;
     let (scenario, plan, target) = (&cx.journal.run(&run).scenario, &drill.plan.name, &drill.terms.target);
     Ok(Answer::for_run(RunAnswer::DrillStarted { run: &run, scenario, plan, target }, &run))

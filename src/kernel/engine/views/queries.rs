@@ -35,7 +35,9 @@ use crate::model::{
 use crate::notify::duties::open_duties;
 use crate::notify::escalation::is_escalating;
 use crate::notify::tasks::open_tasks;
+use crate::plan::backup::tests_by_service;
 use crate::plan::layout::Layout;
+use crate::report::backup;
 use crate::report::incident_context::IncidentContext;
 use crate::report::matrix::EvidenceView;
 use crate::report::protection::{BrokenClaims, mark_dependents};
@@ -99,6 +101,23 @@ impl Engine {
         let drill = self.settings.drills.find(&run.plan.name, &terms.target).filter(|drill| !drill.is_as_is(step))?;
         let real = self.settings.plan(&drill.plan.name)?;
         Some(real.steps.iter().filter_map(|step| step.work.action()).cloned().collect())
+    }
+
+    /// Returns the backup of each service that has a database.
+    #[doc(hidden)]
+    pub fn backups(&self, now: Now) -> std::collections::BTreeMap<crate::model::ServiceName, backup::BackupView> {
+        let ledger = self.journal.ledger();
+        let with_database = self.settings.scenarios.iter().filter(|scenario| !scenario.replication.is_empty());
+        let undeclared = with_database.map(|scenario| (scenario.service.clone(), backup::BackupView::NOT_DECLARED));
+        let declared = tests_by_service(&self.settings).into_iter().filter_map(|(service, tests)| {
+            let current = tests.iter().find(|test| test.mark.applies(ledger.active_region(&service)))?;
+            let schedule = current.drill.schedule.as_ref();
+            let view = backup::view(ledger, &tests, schedule, || {
+                self.runs.drill_due_at(current.index).or_else(|| schedule?.next_after(now.wall, &[]))
+            });
+            Some((service, view))
+        });
+        undeclared.chain(declared).collect()
     }
 
     /// Returns the database servers that the scenarios protect, by [`crate::model::ProbeFacts::instance`].

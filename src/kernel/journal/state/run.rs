@@ -317,7 +317,9 @@ impl RunLedger {
     pub fn has_abandoned(&self, step: &StepName, attempt: u32) -> bool {
         self.step_index(step).is_some_and(|index| {
             let step = &self.steps[index];
-            self.ended.is_some() || self.is_stopped(index) || step.is_finished() || step.attempts > attempt
+            // The job of a copy serves the later steps.
+            let is_over = step.is_finished() && !self.makes_copy(index);
+            self.ended.is_some() || self.is_stopped(index) || is_over || step.attempts > attempt
         })
     }
 

@@ -4,11 +4,14 @@ use serde_json::{Map, Value, json};
 
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::execution::reference::{Reference, format_for_target, resolve, resolve_at};
-use crate::model::execution::step::DISPOSABLE;
+use crate::model::execution::step::{COPY, CopyFate, DISPOSABLE};
 use crate::model::execution::target::split_address;
 use crate::model::indexes::StepIndex;
 use crate::model::template::{render_all, render_template, render_with_gaps, template_identifier};
-use crate::model::{ActionSpec, Assignment, DrillVerdict, RoleServer, StepEnd, Terms, WallTime};
+use crate::model::{
+    ActionSpec, Applied, Assignment, DrillVerdict, EffectKind, RoleServer, RunResult, StepEnd, StepName, Terms,
+    WallTime,
+};
 
 impl RunLedger {
     /// Returns a step's action with all references and templates resolved.
@@ -55,7 +58,37 @@ impl RunLedger {
 
     /// True if the step has made something only for a drill, whose end throws that away.
     pub(crate) fn is_disposable(&self, index: StepIndex) -> bool {
-        self.steps[index].before == DISPOSABLE
+        self.steps[index].before == DISPOSABLE || self.makes_copy(index)
+    }
+
+    /// True if the step has made a copy of a database that belongs to the run.
+    pub(crate) fn makes_copy(&self, index: StepIndex) -> bool {
+        self.steps[index].before == COPY
+    }
+
+    /// True if a change of the traffic or of a target's server may be in effect. It may lead to a copy, and removing that
+    /// would take the clients' writes with it.
+    pub(crate) fn may_have_sent_clients(&self) -> bool {
+        let may_route = |index: StepIndex| {
+            self.may_have_changed(index)
+                || matches!(
+                    self.steps[index].state,
+                    StepState::Undone(Applied::Refused { .. } | Applied::Unknown { .. })
+                )
+        };
+        self.steps_with(EffectKind::Route).any(may_route) || (self.has_moved_primary() && !self.is_drill())
+    }
+
+    /// Returns what becomes of the copy that a step has made.
+    #[doc(hidden)]
+    pub fn copy_fate(&self, step: &StepName) -> CopyFate {
+        match self.ended {
+            _ if self.step_index(step).is_none() => CopyFate::Kept,
+            None if self.set_aside.is_none() => CopyFate::InUse,
+            _ if self.may_have_sent_clients() => CopyFate::Kept,
+            Some((RunResult::Done, _)) if !self.is_drill() => CopyFate::Kept,
+            _ => CopyFate::Discarded,
+        }
     }
 
     /// True for a drill that has passed.

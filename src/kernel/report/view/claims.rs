@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::model::{RegionName, ServiceName, WallTime};
+use crate::report::backup::BackupView;
 
 /// A claim about the loss of a service's active region, with everything in it.
 #[doc(hidden)]
@@ -88,6 +89,9 @@ pub struct ServiceClaims {
     /// The standbys in which clients would fail.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unlike: Vec<RegionName>,
+    /// The backup of a service that has a database. It is no claim, and does not change whether the service is protected.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupView>,
 }
 
 #[doc(hidden)]

@@ -17,7 +17,10 @@ use crate::model::{
     StepEnd, Truth,
 };
 use crate::notify::context::Emitter;
+use crate::plan::backup::BackupPlan;
+use crate::run::backup::schedule_tests;
 use crate::run::context::RunContext;
+use crate::run::finish::with_left_copies;
 use crate::run::state::activity::ActivityState;
 use crate::run::state::driver::Driver;
 use crate::run::steps::end::stop_step;
@@ -82,7 +85,9 @@ fn drive_cleanup(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) -> Opti
 /// Finishes a drill's compensation. Steps that could not be undone are stopped for an operator.
 pub(crate) fn finish_drill_compensation(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) {
     let run = cx.journal.run(&driver.run);
-    let failed = run.failed_compensations();
+    let mut failed = run.failed_compensations();
+    // The end of the drill names a copy that is left. Waiting for an operator would hold every later drill.
+    failed.retain(|(index, _)| !run.makes_copy(*index));
     for (index, reason) in failed {
         stop_step(cx, now, driver, index, StepFailure::CleanupFailed { error: &reason }.to_string());
     }
@@ -99,6 +104,8 @@ fn end_drill(cx: &mut RunContext<'_>, now: Now, driver: &Driver) {
     let run = cx.journal.run(&driver.run);
     let (Some(terms), Some(result_record)) = (run.drill(), &run.judged) else { return };
     let (verdict, took, remaining) = (&result_record.verdict, result_record.took, run.remaining_changes());
+    let remaining = with_left_copies(run, &remaining);
+    let remaining: Vec<&str> = remaining.iter().map(String::as_str).collect();
     let fact = DrillFact::Ended { run: &run.id, verdict, took, rto: run.rto, remaining: &remaining };
     let subject = fact.of(Some(&run.scenario), &run.plan.name, &terms.target);
     // Page only if something needs attention.
@@ -108,6 +115,9 @@ fn end_drill(cx: &mut RunContext<'_>, now: Now, driver: &Driver) {
     cx.notify_run(now, NoticeKind::Drill, importance, &id, subject);
     let plan = cx.journal.run(&driver.run).plan.name.clone();
     cx.runs.invalidate_plan_budget(&plan);
+    if let Some(mark) = BackupPlan::of(&cx.journal.run(&driver.run).plan) {
+        schedule_tests(cx, now, Some(&mark));
+    }
 }
 
 /// Preempts the active drill, whatever its state, because another run is about to start.

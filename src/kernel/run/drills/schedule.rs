@@ -1,11 +1,13 @@
 //! Announces and starts scheduled drills. A missed drill is reported but not run late, because nobody has agreed to
-//! that time.
+//! that time. The test of a backup touches no stand-in, and waits for its turn.
 
 use std::time::Duration;
 
 use crate::decide::new_side::is_dormant;
 use crate::model::{DrillSettings, HumanDuration, Importance, JournalEntry, NoticeKind, Now, Requester, WallTime};
 use crate::notify::context::Emitter;
+use crate::plan::backup::BackupPlan;
+use crate::run::backup::schedule_tests;
 use crate::run::context::RunContext;
 use crate::run::drills::start::{expected_duration, start_drill};
 use crate::run::state::drill_schedule::NextDrill;
@@ -16,6 +18,8 @@ use crate::wording::drills::DrillMiss;
 const MAX_START_DELAY: Duration = Duration::from_secs(60);
 /// Maximum number of missed times that are counted. More are reported as "at least".
 const MAX_MISSED_COUNT: usize = 1000;
+/// The interval at which the test of a backup asks for its turn.
+const QUEUE_INTERVAL: Duration = Duration::from_secs(5);
 const NEVER: WallTime = WallTime(i64::MAX);
 
 fn next_due(drill: &DrillSettings, after: WallTime) -> Option<WallTime> {
@@ -24,6 +28,9 @@ fn next_due(drill: &DrillSettings, after: WallTime) -> Option<WallTime> {
 
 /// False for a drill of a direction that does not start from its service's active region. Its schedule rests.
 fn is_current(cx: &RunContext<'_>, drill: &DrillSettings) -> bool {
+    if let Some(mark) = BackupPlan::of(&drill.plan) {
+        return mark.applies(cx.journal.ledger().active_region(&mark.service));
+    }
     cx.settings.scenario_of_plan(&drill.plan.name).is_none_or(|scenario| !is_dormant(cx.journal.ledger(), scenario))
 }
 
@@ -46,10 +53,19 @@ fn visit_drills(cx: &mut RunContext<'_>, now: Now) -> WallTime {
     if cx.runs.drill_schedule.next.len() != drills.len() {
         let due = |drill: &DrillSettings| NextDrill { at: next_due(drill, now.wall), is_announced: false };
         cx.runs.drill_schedule.next = drills.iter().map(due).collect();
+        schedule_tests(cx, now, None);
     }
+    // The test that has waited longest comes first.
+    let is_queued = |index: &usize| {
+        cx.runs.drill_due_at(*index).is_some_and(|at| at <= now.wall)
+            && BackupPlan::of(&drills[*index].plan).is_some()
+            && is_current(cx, &drills[*index])
+    };
+    let mut queue: Vec<usize> = (0..drills.len()).filter(is_queued).collect();
+    queue.sort_by_key(|index| cx.runs.drill_due_at(*index));
     for (index, drill) in drills.iter().enumerate() {
         let due = cx.runs.drill_schedule.next[index];
-        let Some(at) = due.at else { continue };
+        let Some(at) = due.at.filter(|_| !queue.contains(&index)) else { continue };
         if at <= now.wall {
             cx.runs.drill_schedule.next[index] = NextDrill { at: next_due(drill, now.wall), is_announced: false };
             if is_current(cx, drill) {
@@ -64,8 +80,17 @@ fn visit_drills(cx: &mut RunContext<'_>, now: Now) -> WallTime {
             notify_of_drill(cx, now, drill, &DrillFact::Planned { at, duration });
         }
     }
+    if let Some(&first) = queue.first()
+        && cx.journal.ledger().active_runs().next().is_none()
+        && start_drill(cx, now, Requester::Schedule, &drills[first]).is_ok()
+    {
+        cx.runs.drill_schedule.next[first].at = next_due(&drills[first], now.wall);
+    }
     let wakeups = drills.iter().zip(&cx.runs.drill_schedule.next).filter_map(|(drill, due)| {
         let at = due.at?;
+        if at <= now.wall {
+            return Some(now.wall + QUEUE_INTERVAL);
+        }
         let announced = at.minus(drill.announce.get());
         Some(if due.is_announced || announced <= now.wall { at } else { announced })
     });
@@ -89,7 +114,7 @@ fn start_due_drill(cx: &mut RunContext<'_>, now: Now, drill: &DrillSettings, due
 pub(crate) fn report_missed_drills(cx: &mut RunContext<'_>, now: Now) {
     let Some(since) = cx.runs.drill_schedule.last_record_at.take() else { return };
     let settings = cx.settings;
-    for drill in &settings.drills.all {
+    for drill in settings.drills.all.iter().filter(|drill| BackupPlan::of(&drill.plan).is_none()) {
         let (mut count, mut last) = (0, None);
         let mut at = since;
         while let Some(due) = next_due(drill, at).filter(|due| *due <= now.wall && count < MAX_MISSED_COUNT) {

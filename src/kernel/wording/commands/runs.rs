@@ -32,6 +32,10 @@ pub(crate) enum StartRefusal<'a> {
     RepeatedSignal {
         name: &'a str,
     },
+    BackupOfOtherRegion {
+        service: &'a crate::model::ServiceName,
+        region: &'a crate::model::RegionName,
+    },
     NoDrill {
         plan: &'a PlanName,
     },
@@ -67,6 +71,9 @@ impl RefusalFact for StartRefusal<'_> {
                 ),
             ),
             Self::NotStarted => (Guard, "the run could not be started; see `failoverd explain`".to_owned()),
+            Self::BackupOfOtherRegion { service, region } => {
+                (Guard, format!("{service} is not active in {region}, or is moving: try again when it has arrived"))
+            }
             Self::NoDrill { plan } => {
                 (NotFound, format!("plan {plan} has no drill: add [plans.{plan}.drills.NAME] to the configuration"))
             }

@@ -2,6 +2,7 @@
 
 mod alert_only;
 mod answers;
+mod backups;
 mod benefit;
 mod case;
 mod choices;

@@ -67,6 +67,7 @@ pub(super) struct Setup {
     /// The kind of the database part; empty for none.
     pub(super) database: &'static str,
     pub(super) has_agents: bool,
+    pub(super) has_backup: bool,
     pub(super) has_traffic_probes: bool,
     pub(super) schedule: Option<&'static str>,
     pub(super) standby: Standby,
@@ -87,6 +88,7 @@ impl Default for Setup {
             format: JournalFormat::Typed,
             database: "postgres",
             has_agents: false,
+            has_backup: false,
             has_traffic_probes: true,
             schedule: None,
             standby: Standby::Running,
@@ -130,6 +132,10 @@ impl Setup {
         ];
         if self.services > 1 && name == SERVICES[SHOP] {
             lines.push("after = ['store']".to_owned());
+        }
+        if self.has_backup {
+            let keys = "base_backup = '/base', wal_archive = '/wal', directory = '/copies'";
+            lines.push(format!("backup = {{ {keys} }}"));
         }
         if !self.has_traffic_probes {
             lines.push("traffic_probes = {}".to_owned());
