@@ -220,12 +220,29 @@ groups:
           action: "failoverd drill --list; failoverd runs RUN"
 
       - alert: FailoverdBackupOld
-        expr: time() - max by (job, plan) (failoverd_backup_verified_timestamp_seconds) > 2 * 86400
+        # The test of a declared backup has a schedule of its own, and the two alerts below.
+        expr: time() - max by (job, plan) (failoverd_backup_verified_timestamp_seconds{plan!~".+-backup-test-.+"}) > 2 * 86400
         labels: {severity: ticket}
         annotations:
           manual: "file:///usr/share/doc/failoverd/on-call.md#a-run-has-started-or-failed"
           summary: "The newest backup that {{ $labels.plan }} has proved is {{ $value | humanizeDuration }} old."
           action: "failoverd drill --list; failoverd runs. For backups that are not daily, change this alert."
+
+      - alert: FailoverdBackupTestFailed
+        expr: max by (job, service) (failoverd_service_backup_test_failed) == 1
+        labels: {severity: ticket}
+        annotations:
+          manual: "file:///usr/share/doc/failoverd/on-call.md#a-run-has-started-or-failed"
+          summary: "The backup of {{ $labels.service }} has failed its test: deleted data may not come back."
+          action: "failoverd services {{ $labels.service }} says why; then failoverd drill {{ $labels.service }} --target backup."
+
+      - alert: FailoverdBackupTestOverdue
+        expr: time() > max by (job, service) (failoverd_service_backup_overdue_timestamp_seconds)
+        labels: {severity: ticket}
+        annotations:
+          manual: "file:///usr/share/doc/failoverd/on-call.md#a-run-has-started-or-failed"
+          summary: "The scheduled test of the backup of {{ $labels.service }} is overdue."
+          action: "failoverd drill {{ $labels.service }} --target backup"
 
       - alert: FailoverdLossAboveObjective
         expr: max by (job, service) (failoverd_service_predicted_loss_seconds > failoverd_service_rpo_seconds)
