@@ -314,12 +314,12 @@ def backups(terminal: Terminal) -> None:
         terminal.run(f"createdb {database}; install -m 600 <(echo postgresql://postgres@127.0.0.1/{database}) {database}.url")
     terminal.run("psql shop -c 'CREATE TABLE orders AS SELECT 1 AS id'")
     values = {"/etc/failoverd": "HOME", "/var/lib/failoverd": "HOME"}
-    take, prove = (fill(block, values) for block in blocks("backups", "toml")[:2])
+    take, prove = (fill(blocks(f"backups#{part}", "toml")[0], values) for part in ["Take backups", "Prove them"])
     terminal.write("conf.d/take.toml", re.sub(r".*bucket.*\n", "", take))
     terminal.write("conf.d/prove.toml", prove)
     terminal.start_tutorial_service()
     terminal.run("failoverd execute take-backup --yes --watch", "DONE")
-    terminal.follow(*blocks("backups", "console"))
+    terminal.follow(*blocks("backups#Prove them", "console"))
 
 
 def placement(terminal: Terminal) -> None:

@@ -2,6 +2,7 @@
 
 mod added_kinds;
 mod aws_accounts;
+mod backups;
 mod health_switch;
 mod incidents;
 mod lifecycle;
