@@ -102,6 +102,7 @@ fn start_refusal_examples() -> String {
         PromotesWithoutScenario { plan },
         LossNotAccepted { hold: &lag() },
         NotStarted,
+        BackupOfOtherRegion { service: &"shop".into(), region: &"east".into() },
         RepeatedSignal { name: "shop@east" },
         NoDrill { plan },
         NoDrillOnTarget { plan, target: &"staging".into(), targets: &["clone", "sandbox"] },
