@@ -1,12 +1,14 @@
 //! Builds the views of the services that have several regions, and of the roles of targets.
 
 use crate::decide::context::Inputs;
+use crate::decide::placement::advice::conflict_report;
+use crate::decide::placement::observe::assess;
 use crate::decide::placement::observe::delays::Delays;
 use crate::decide::placement::observe::standby::standby_state;
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
 use crate::decide::regions::target::best_direction;
 use crate::journal::state::ledger::Ledger;
-use crate::model::{HumanDuration, Now, ServiceSettings, Step};
+use crate::model::{HumanDuration, Now, ServiceName, ServiceSettings, Step};
 use crate::plan::time_from_fence;
 use crate::report::view::{PlacementView, StandbyView, TargetRoleView};
 
@@ -47,10 +49,20 @@ fn placement_view(inputs: Inputs<'_>, now: Now, service: &ServiceSettings) -> Op
         target: target.pair.to.clone(),
         scenario: target.scenario.name.clone(),
         standbys: directions.iter().map(standby).collect(),
-        conflict: roles.and_then(|roles| roles.conflict.clone()),
+        conflict: current_conflict(inputs, now, &service.name),
         switching_to: running.map(|direction| &direction.pair.to).or(requested).cloned(),
         next_switchover: schedule.and_then(|times| times.schedule.next_after(now.wall, &times.blocked)),
     })
+}
+
+/// Describes a conflict that was reported. The journal has the text of that time, whose advice may be out of date, for
+/// example after a change of mode. It is used only while the probes do not show the conflict.
+pub(super) fn current_conflict(inputs: Inputs<'_>, now: Now, service: &ServiceName) -> Option<String> {
+    let reported = inputs.ledger.roles.get(service)?.conflict.as_ref()?;
+    let observed = assess(inputs.settings, inputs, now, service).and_then(|assessment| {
+        Some(conflict_report(inputs, now, &assessment, assessment.required_work().conflict?).to_string())
+    });
+    Some(observed.unwrap_or_else(|| reported.clone()))
 }
 
 fn write_pause(inputs: Inputs<'_>, direction: Direction<'_>) -> Option<HumanDuration> {

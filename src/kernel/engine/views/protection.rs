@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::budgets::ObservedBudgets;
+use super::placements::current_conflict;
 use crate::decide::context::Inputs;
 use crate::decide::guards::guard::{Guard, GuardContext};
 use crate::decide::guards::target::lacks_only_application;
@@ -135,8 +136,8 @@ fn check_target(
     if let Some(lead) = directions.iter().find_map(|direction| direction.awaited_move(inputs)) {
         broken.mark(Reason::RunActive, || ProtectionGap::DatabaseMoves { run: &lead.id }.to_string());
     }
-    if let Some(conflict) = inputs.ledger.roles.get(direction.service()).and_then(|roles| roles.conflict.as_ref()) {
-        broken.mark(Reason::RoleConflict, || conflict.clone());
+    if let Some(conflict) = current_conflict(inputs, now, direction.service()) {
+        broken.mark(Reason::RoleConflict, || conflict);
     }
     if let Some(other) = stored_sharers(inputs.ledger, direction.service()).next() {
         let gap = ProtectionGap::SharesServer { service: direction.service(), other };

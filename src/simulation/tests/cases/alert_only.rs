@@ -31,4 +31,10 @@ fn page_about_a_restart_has_a_remedy_that_needs_no_daemon() {
     case.database(SHOP, A, "restarts");
     case.expect(60, |case| case.pages("`SET GLOBAL read_only = 0`") == 1);
     assert_eq!(case.pages("need `failoverd mode approve` first"), 1);
+
+    let advises_mode =
+        |case: &Case| case.status().placements[0].conflict.as_ref().map(|text| text.contains("alert-only"));
+    assert_eq!(advises_mode(&case), Some(true));
+    case.command(Command::Mode { mode: Some(Mode::Approve) }).expect("set");
+    assert_eq!(advises_mode(&case), Some(false), "the views do not repeat advice that is out of date");
 }
