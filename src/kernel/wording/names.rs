@@ -264,7 +264,7 @@ pub(crate) fn without_deadline(line: String) -> String {
 }
 
 /// Rewords the lines of a timeline that name a scenario. They are stored, so they cannot change where they are made.
-fn timeline_line(line: &str, service: Option<&ServiceName>) -> String {
+pub(super) fn timeline_line(line: &str, service: Option<&ServiceName>) -> String {
     let reworded = ["incident opened: ", "another target was chosen: scenario "].iter().find_map(|start| {
         let rest = line.strip_prefix(start)?;
         let (name, rest) = rest.split_at(rest.find(',').unwrap_or(rest.len()));

@@ -264,7 +264,7 @@ fn deadline_that_is_shown_leaves_time_for_the_ttl() {
     case.expect(30, |case| case.pages("failoverd approve") == 1);
     let shown = case.status().requests[0].until.expect("a deadline");
     assert_eq!(case.deadline().since(shown), Duration::from_secs(1), "the link works until `on_no_answer` applies");
-    let request = case.notices().into_iter().find(|notice| notice.subject.contains("failoverd approve"));
+    let request = case.notices().iter().find(|notice| notice.subject.contains("failoverd approve"));
     let body = request.expect("a request").body.clone();
     assert!(
         body.contains("decision: waiting for approval\n") && !body.contains("approval until"),
