@@ -94,7 +94,7 @@ impl OnCall {
 
     /// Returns the page's first command. For a service that works, it is the first that does not move it.
     fn answer(&self, world: &World<'_>, page: &Page) -> Option<String> {
-        let line = page.commands.first()?;
+        let line = page.first_command(world)?;
         let request = line.strip_prefix("approve ").and_then(|rest| rest.split(' ').next());
         let is_denied = request.is_some_and(|request| self.denied.iter().any(|denied| denied == request));
         let mut concerned = page.services.iter().flat_map(|service| world.unit(*service));

@@ -1,11 +1,12 @@
 //! The pages as a person gets them, and the commands that they recommend.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use super::player::Player;
 use super::session::Watcher;
 use super::world::World;
-use kernel::model::{AlertCause, AlertKey, AlertStatus, Audience, Importance, MonoTime, Notice, Settings};
+use kernel::model::{AlertCause, AlertKey, AlertStatus, Audience, Importance, MonoTime, Notice, NoticeKind, Settings};
 use kernel::{OperatorCommand, Refusal};
 
 /// Parses a line without its `failoverd` as the command line does. Returns what it would send, or the mistake.
@@ -23,6 +24,80 @@ pub(super) struct Page {
     pub(super) services: Vec<usize>,
     /// The commands that it recommends, in order.
     pub(super) commands: Vec<String>,
+    /// Those of them that choose a region.
+    pub(super) offers: Vec<Offer>,
+}
+
+/// A sentence of a page such as "To stay in east, which loses nothing: `failoverd failover shop@east`".
+#[derive(Debug)]
+pub(super) struct Offer {
+    pub(super) service: usize,
+    pub(super) region: usize,
+    /// The most that it says it loses; `None` if that is unknown.
+    pub(super) cost: Option<Duration>,
+    /// True if it says that something does not work in that region.
+    pub(super) has_caveat: bool,
+    pub(super) command: String,
+}
+
+impl Page {
+    /// True if it says that the daemon cannot recommend any of its choices.
+    pub(super) fn asks_to_compare(&self) -> bool {
+        self.notice.subject.contains("a person must compare")
+    }
+
+    /// Returns the command that a person runs: the first, unless the page says to compare. People then know what no
+    /// probe shows, which is whose writes are the customers'.
+    pub(super) fn first_command(&self, world: &World<'_>) -> Option<&String> {
+        let lost = |offer: &&Offer| {
+            let servers = world.services[offer.service].databases.iter().map(|own| own.servers[offer.region]);
+            let lacks = |server| world.databases.cluster(server).acknowledged.without(&world.databases[server].log);
+            (offer.has_caveat, servers.map(|server| lacks(server).duration()).max())
+        };
+        let cheapest = self.offers.iter().filter(|_| self.asks_to_compare()).min_by_key(lost);
+        cheapest.map(|offer| &offer.command).or(self.commands.first())
+    }
+
+    /// False for a page that only says that a run has started, has recovered, or is late for no reason that it names.
+    pub(super) fn has_command_or_cause(&self) -> bool {
+        !self.commands.is_empty()
+            || match self.notice.kind {
+                NoticeKind::RunStarted | NoticeKind::RunRecovered => false,
+                NoticeKind::RunOverdue => !self.notice.subject.contains("has not started (failoverd"),
+                _ => true,
+            }
+    }
+}
+
+fn offers(world: &World<'_>, text: &str) -> Vec<Offer> {
+    let offer = |sentence: &str| {
+        let sentence = sentence.strip_prefix("stay in ").or_else(|| sentence.strip_prefix("run in "))?;
+        let (terms, command) = sentence.split_once(": `failoverd ")?;
+        let command = command.split('`').next()?;
+        let service = world.service_index(&command.split([' ', '@']).nth(1)?.into())?;
+        let region = world.services[service].region(&terms.split([' ', ',']).next()?.into())?;
+        let spans = terms.split("up to ").skip(1).map(|rest| read_span(rest.split(" so far").next()?));
+        let spans: Option<Vec<Duration>> = if terms.contains("unknown amount") { None } else { spans.collect() };
+        let cost = spans.map(|spans| spans.into_iter().max().unwrap_or_default());
+        Some(Offer { service, region, cost, has_caveat: terms.contains(" although "), command: command.to_owned() })
+    };
+    text.split(". To ").skip(1).filter_map(offer).collect()
+}
+
+/// Reads a time as pages write it, such as `2 min 52 s`.
+fn read_span(text: &str) -> Option<Duration> {
+    let words: Vec<&str> = text.split(' ').collect();
+    let part = |part: &[&str]| {
+        let seconds = match *part.get(1)? {
+            "ms" => 0.001,
+            "s" => 1.0,
+            "min" => 60.0,
+            "h" => 3_600.0,
+            _ => return None,
+        };
+        Duration::try_from_secs_f64(part[0].parse::<f64>().ok()? * seconds).ok()
+    };
+    words.chunks(2).map(part).sum()
 }
 
 #[derive(Default)]
@@ -50,8 +125,8 @@ impl Pager {
         let lines = notice.subject.lines().chain(notice.body.lines().filter(|line| !is_history(line)));
         let is_advice = |line: &&str| line.split_once(' ').is_some_and(|(verb, _)| VERBS.contains(&verb));
         let commands = lines.flat_map(command_lines).filter(is_advice).map(str::to_owned).collect();
-        let page =
-            Rc::new(Page { key: alert.key, at: world.now, services: subjects(world, &notice), commands, notice });
+        let (services, offers) = (subjects(world, &notice), offers(world, &notice.subject));
+        let page = Rc::new(Page { key: alert.key, at: world.now, services, commands, offers, notice });
         self.unresolved
             .retain(|old| old.key != page.key || old.services.iter().any(|own| !page.services.contains(own)));
         self.unresolved.push(Rc::clone(&page));

@@ -13,6 +13,7 @@ pub(super) enum Rule {
     Split,
     Ignored,
     Silent,
+    Noisy,
     HandsOff,
     Doubt,
     Advice,
@@ -24,7 +25,7 @@ pub(super) enum Rule {
 }
 
 impl Rule {
-    pub(super) const ALL: [Self; 15] = [
+    pub(super) const ALL: [Self; 16] = [
         Self::Harm,
         Self::Needless,
         Self::Stuck,
@@ -32,6 +33,7 @@ impl Rule {
         Self::Split,
         Self::Ignored,
         Self::Silent,
+        Self::Noisy,
         Self::HandsOff,
         Self::Doubt,
         Self::Advice,
@@ -51,6 +53,7 @@ impl Rule {
             Self::Split => "split",
             Self::Ignored => "ignored",
             Self::Silent => "silent",
+            Self::Noisy => "noisy",
             Self::HandsOff => "hands-off",
             Self::Doubt => "doubt",
             Self::Advice => "advice",
@@ -80,6 +83,8 @@ pub(super) enum Breach {
     FenceLiftedBesideRival,
     ChoiceIgnored,
     OutageNotPaged,
+    StuckMoveNotPaged,
+    TooManyPages,
     TwoPrimariesNotPaged,
     ResolvedTooEarly,
     ForbiddenStart,
@@ -89,6 +94,7 @@ pub(super) enum Breach {
     AdviceTakesDatabase,
     AdviceDoesNotHelp,
     AdviceLosesMore,
+    CostUnderstated,
     OrdinaryWorkMoves,
     PlannedMoveOpensIncident,
     ProtectedButOutOfOrder,
@@ -108,12 +114,17 @@ impl Breach {
             Self::WritesMissing | Self::PromotionLoses | Self::FullerCopyOverwritten => Rule::Loss,
             Self::TwoSidesAcknowledge | Self::FenceLiftedBesideRival => Rule::Split,
             Self::ChoiceIgnored => Rule::Ignored,
-            Self::OutageNotPaged | Self::TwoPrimariesNotPaged | Self::ResolvedTooEarly => Rule::Silent,
+            Self::OutageNotPaged | Self::StuckMoveNotPaged | Self::TwoPrimariesNotPaged | Self::ResolvedTooEarly => {
+                Rule::Silent
+            }
+            Self::TooManyPages => Rule::Noisy,
             Self::ForbiddenStart | Self::ActsBesideOtherDaemon => Rule::HandsOff,
             Self::StateInDoubt => Rule::Doubt,
-            Self::AdviceRefused | Self::AdviceTakesDatabase | Self::AdviceDoesNotHelp | Self::AdviceLosesMore => {
-                Rule::Advice
-            }
+            Self::AdviceRefused
+            | Self::AdviceTakesDatabase
+            | Self::AdviceDoesNotHelp
+            | Self::AdviceLosesMore
+            | Self::CostUnderstated => Rule::Advice,
             Self::OrdinaryWorkMoves | Self::PlannedMoveOpensIncident => Rule::Quiet,
             Self::ProtectedButOutOfOrder | Self::ProtectedButNotBack | Self::ProtectedButLoses => Rule::Protected,
             Self::NotProtectedAgain => Rule::Unprotected,

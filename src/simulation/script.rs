@@ -52,6 +52,15 @@ impl StepRef {
     }
 }
 
+/// What a script says about the calls of a step.
+#[derive(Clone, Debug)]
+pub(super) struct StepStatement {
+    pub(super) step: StepRef,
+    /// If set, it holds only for the calls that go to this region.
+    pub(super) side: Option<RegionName>,
+    pub(super) behavior: StepBehavior,
+}
+
 #[derive(Clone, Debug)]
 pub(super) enum Action {
     /// Targets change their state, for one vantage or for all.
@@ -105,7 +114,7 @@ pub(super) enum Action {
     OnCall(Temper),
     /// A copy of the history loses the region of each service that is called protected.
     TryProtection,
-    Step(StepRef, StepBehavior),
+    Step(StepStatement),
     /// Every step takes this time instead of its estimate.
     StepTime(Duration),
     /// Every call of a step takes so much longer, as over a distance.

@@ -6,7 +6,9 @@ use std::time::Duration;
 use super::names::{InvalidSentence, Names, Parsed, duration, require};
 use super::{orders, parts, surroundings};
 use crate::simulation::model::is_initial;
-use crate::simulation::script::{Action, Replication, ScriptEvent, ServiceEvent, StepBehavior, TargetState, When};
+use crate::simulation::script::{
+    Action, Replication, ScriptEvent, ServiceEvent, StepBehavior, StepStatement, TargetState, When,
+};
 use kernel::model::execution::drill::is_or_comes_from;
 use kernel::model::{ProbeName, Role};
 
@@ -170,6 +172,10 @@ fn parse_replication(predicate: &[&str]) -> Parsed<Option<Replication>> {
 
 fn parse_step(words: &[&str], names: Names<'_>) -> Parsed<Option<Action>> {
     let (step, predicate) = names.step(words)?;
+    let (predicate, side) = match predicate {
+        [predicate @ .., "in", region] => (predicate, Some(names.region(region)?)),
+        _ => (predicate, None),
+    };
     let behavior = match predicate {
         ["works"] => StepBehavior::Works,
         ["fails"] => StepBehavior::Fails,
@@ -190,7 +196,7 @@ fn parse_step(words: &[&str], names: Names<'_>) -> Parsed<Option<Action>> {
             "to make a `verify.probe` step fail, write `PROBE is down`",
         ));
     }
-    Ok(Some(Action::Step(step, behavior)))
+    Ok(Some(Action::Step(StepStatement { step, side, behavior })))
 }
 
 /// Resolves a probe that contacts a target itself.

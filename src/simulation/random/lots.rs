@@ -217,7 +217,9 @@ impl<'l> Lots<'l> {
         let Some(step) = self.rng.choice(Vec::from_iter(steps.filter(|step| step.work.action().is_some()))) else {
             return;
         };
-        for fault in ["fails", "fails 2 times", "hangs", "has no effect", "takes 90s"] {
+        let one_sided = ["fails", "hangs"].map(|fault| format!("{fault} in {}", self.name(self.hit)));
+        let faults = ["fails", "fails 2 times", "hangs", "has no effect", "takes 90s"].map(str::to_owned);
+        for fault in faults.into_iter().chain(one_sided) {
             self.add_fault(3, format!("step {} {fault}", step.name), format!("step {} is repaired", step.name));
         }
     }

@@ -15,7 +15,7 @@ use kernel::{OperatorCommand, Refusal};
 const STEP: Duration = Duration::from_secs(2);
 
 pub(super) fn check(player: &Player<'_>, memory: &Memory, page: &Page, read_command: CommandReader) -> Option<Finding> {
-    let line = page.commands.first()?;
+    let line = page.first_command(&player.world)?;
     let is_concerned = |scene: &Scene<'_>| scene.own.unit.iter().any(|member| page.services.contains(member));
     let scenes: Vec<Scene<'_>> = Scene::all(&player.world, player.engine(), memory).filter(is_concerned).collect();
     let first = *scenes.first()?;

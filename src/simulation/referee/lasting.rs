@@ -16,6 +16,10 @@ use kernel::model::{MonoTime, Purpose, RunResult};
 const LOSS_TOLERANCE: Duration = Duration::from_secs(15);
 /// The time for which a service that is out of order may be shown as protected, once that could be noticed.
 const FALSE_PROTECTION: Duration = Duration::from_secs(30);
+/// The number of pages that one service may send after an event, and those that each command and each RTO add.
+const PAGES_PER_EVENT: u64 = 10;
+const PAGES_PER_COMMAND: u64 = 3;
+const PAGES_PER_RTO: u64 = 2;
 
 pub(super) struct LastingRule {
     pub(super) breach: Breach,
@@ -24,12 +28,14 @@ pub(super) struct LastingRule {
     pub(super) tolerance: fn(&Limits) -> Duration,
 }
 
-pub(super) const RULES: [LastingRule; 9] = [
+pub(super) const RULES: [LastingRule; 11] = [
     LastingRule { breach: Breach::WritesMissing, check: loss, tolerance: |_| LOSS_TOLERANCE },
     LastingRule { breach: Breach::ServingSideRefuses, check: harm, tolerance: |limits| limits.share_of_rto(60) },
     LastingRule { breach: Breach::MemberLeftBehind, check: left_behind, tolerance: |_| MARGIN },
     LastingRule { breach: Breach::NotServed, check: stuck, tolerance: |limits| limits.share_of_rto(100) },
     LastingRule { breach: Breach::OutageNotPaged, check: silent, tolerance: |limits| limits.reaction + limits.ttl },
+    LastingRule { breach: Breach::StuckMoveNotPaged, check: silent_move, tolerance: |limits| limits.share_of_rto(100) },
+    LastingRule { breach: Breach::TooManyPages, check: noisy, tolerance: |_| Duration::ZERO },
     LastingRule { breach: Breach::TwoPrimariesNotPaged, check: two_primaries, tolerance: |limits| limits.noticed * 2 },
     LastingRule { breach: Breach::TwoSidesAcknowledge, check: split, tolerance: |limits| limits.share_of_rto(75) },
     LastingRule { breach: Breach::ChoiceIgnored, check: ignored, tolerance: |limits| limits.share_of_rto(100) },
@@ -62,9 +68,10 @@ fn harm(scene: Scene<'_>) -> Option<String> {
         !has_left
             && member.world.could_run(member.service, own)
             && member.has_databases(own)
+            && !member.has_failing_step_in(own)
             && member.lacks(own).is_zero()
     };
-    (scene.is_visible(here) && scene.for_unit(here, works)).then(|| {
+    (scene.is_visible(here) && scene.for_members_with_hope(here, works)).then(|| {
         format!("{} has the traffic, a working application and every write, but is fenced or stopped", scene.name(here))
     })
 }
@@ -105,15 +112,32 @@ fn stuck(scene: Scene<'_>) -> Option<String> {
     ))
 }
 
+fn is_page_owed(scene: Scene<'_>) -> bool {
+    !scene.is_served()
+        && !scene.is_in_window()
+        && scene.memory.second_daemon == SecondDaemon::Absent
+        && scene.world.now >= scene.memory.daemon_ready_at
+}
+
+/// A move that is at work gets the RTO. By then, a page since its start has named a command, or what holds it up.
+fn silent_move(scene: Scene<'_>) -> Option<String> {
+    let started = scene.own.move_started_at.filter(|_| scene.moves().any(|run| !is_stopped(run)))?;
+    (is_page_owed(scene) && scene.unit().all(|member| member.own.told_at <= started))
+        .then(|| "customers are not served, and no page says what holds up the move or what to do".to_owned())
+}
+
+/// People who get a page every few seconds stop reading them.
+fn noisy(scene: Scene<'_>) -> Option<String> {
+    let rtos =
+        scene.world.now.since(scene.memory.last_event).as_secs() / scene.limits.share_of_rto(100).as_secs().max(1);
+    let allowed = PAGES_PER_EVENT + PAGES_PER_COMMAND * u64::from(scene.memory.commands) + PAGES_PER_RTO * rtos;
+    (u64::from(scene.own.pages) > allowed).then(|| format!("{} pages have come since the last event", scene.own.pages))
+}
+
 /// A page from before the outage does not count, nor one from before its database was lost too.
 fn silent(scene: Scene<'_>) -> Option<String> {
     let (own, now) = (scene.own, scene.world.now);
-    if scene.is_served()
-        || scene.is_in_window()
-        || scene.memory.second_daemon != SecondDaemon::Absent
-        || now < scene.memory.daemon_ready_at
-        || scene.moves().any(|run| !is_stopped(run))
-    {
+    if !is_page_owed(scene) || scene.moves().any(|run| !is_stopped(run)) {
         return None;
     }
     // Nobody knows what serves behind a record that leads to no region.

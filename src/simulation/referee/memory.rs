@@ -8,7 +8,9 @@ use crate::simulation::on_call::OnCall;
 use crate::simulation::rules::Breach;
 use crate::simulation::world::World;
 use crate::simulation::world::writes::Writes;
-use kernel::model::{MonoTime, PlanName, RunId, ServiceName, Settings, StepName};
+use kernel::model::{
+    AdjustmentKind, EffectKind, MonoTime, Plan, PlanName, RunId, ServiceName, Settings, Step, StepName,
+};
 use kernel::report::view::StatusView;
 
 /// An outage that the daemon must end by itself, unless something else happens first.
@@ -16,6 +18,14 @@ use kernel::report::view::StatusView;
 pub(super) struct Promise {
     pub(super) breach: Breach,
     pub(super) due: MonoTime,
+}
+
+/// A step in one of a service's plans.
+pub(super) struct PlanStep {
+    pub(super) plan: PlanName,
+    pub(super) name: StepName,
+    /// True if it promotes a database or starts a process. Only a region that is to serve needs that.
+    pub(super) brings_up: bool,
 }
 
 #[derive(Default)]
@@ -26,7 +36,7 @@ pub(super) struct ServiceMemory {
     /// The services outside its unit that it waits for, directly or not.
     pub(super) needs: Vec<usize>,
     /// The steps of its plans.
-    pub(super) steps: Vec<(PlanName, StepName)>,
+    pub(super) steps: Vec<PlanStep>,
 
     pub(super) served_at: MonoTime,
     /// The region whose database last served it.
@@ -39,6 +49,12 @@ pub(super) struct ServiceMemory {
     pub(super) had_reason_at: MonoTime,
     /// The last time at which a person was paged about it, or started a failover.
     pub(super) known_at: MonoTime,
+    /// The last time at which a page about it had a command or a cause.
+    pub(super) told_at: MonoTime,
+    /// The time at which the daemon last started a move of its unit.
+    pub(super) move_started_at: Option<MonoTime>,
+    /// The number of pages about it since the last event.
+    pub(super) pages: u32,
     /// The last time at which it had no more than one primary that is not read-only.
     pub(super) had_one_primary_at: MonoTime,
     /// The time of the daemon's last promotion or change of a record, until another region serves.
@@ -112,6 +128,8 @@ pub(super) struct Memory {
     /// What the daemon showed a moment ago.
     pub(super) shown: Option<Rc<StatusView>>,
     pub(super) last_event: MonoTime,
+    /// The number of commands that the daemon has accepted since then.
+    pub(super) commands: u32,
     /// The time of the last ordinary work that a probe can notice.
     pub(super) last_deploy: MonoTime,
     /// The time from which a daemon that was restarted or frozen may act again.
@@ -124,8 +142,6 @@ pub(super) struct Memory {
     pub(super) help: Help,
     /// True once a person has changed a database or a record, or has ended a run.
     pub(super) have_people_interfered: bool,
-    /// True once the router or a step has been made to fail.
-    pub(super) has_had_refusals: bool,
     pub(super) second_daemon: SecondDaemon,
     /// The runs in which an operator skipped a step or overruled a guard.
     pub(super) overruled: BTreeSet<RunId>,
@@ -159,11 +175,17 @@ impl Memory {
     }
 }
 
-fn steps(settings: &Settings, service: &ServiceName) -> Vec<(PlanName, StepName)> {
+fn steps(settings: &Settings, service: &ServiceName) -> Vec<PlanStep> {
     let scenarios = settings.scenarios.iter().filter(|scenario| scenario.service == *service);
     let names = scenarios.flat_map(|own| own.plan.iter().chain(own.regions.iter().flat_map(|pair| pair.plans())));
     let plans = names.filter_map(|name| settings.plan(name));
-    plans.flat_map(|plan| plan.steps.iter().map(|step| (plan.name.clone(), step.name.clone()))).collect()
+    let of_plan = |plan: &Plan, step: &Step| PlanStep {
+        plan: plan.name.clone(),
+        name: step.name.clone(),
+        brings_up: step.work.action().is_some_and(|spec| spec.effect == EffectKind::Promote)
+            || step.terms.adjustment().is_some_and(|own| own.change == AdjustmentKind::Start),
+    };
+    plans.flat_map(|plan| plan.steps.iter().map(move |step| of_plan(plan, step))).collect()
 }
 
 fn needs(world: &World<'_>, settings: &Settings, unit: &[usize]) -> Vec<usize> {

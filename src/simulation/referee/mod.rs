@@ -1,10 +1,11 @@
 //! Judges a history while its faults last, by what is true in the world.
 //!
 //! `lasting` has the rules on states, `deeds` those on single changes, and `at_rest` those for the time after a repair.
-//! `advice` and `protection` play copies of the history. Each reads a `scene`, which also says where to abstain.
+//! `advice` and `protection` play copies of the history, and `costs` compares what a page says with the truth. They read a `scene`, which also says where to abstain.
 
 mod advice;
 mod at_rest;
+mod costs;
 mod deeds;
 mod lasting;
 mod limits;
@@ -22,7 +23,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use self::memory::{Help, Memory};
-use self::scene::{Scene, is_stopped};
+use self::scene::{Scene, is_move, is_stopped};
 use self::status_page::StatusPage;
 use super::on_call::OnCall;
 use super::pages::{CommandReader, Page, Pager};
@@ -192,7 +193,7 @@ impl Referee {
         }
         for page in std::mem::take(&mut self.new_pages) {
             let is_current = self.pager.unresolved.iter().any(|open| Rc::ptr_eq(open, &page));
-            let Some(line) = page.commands.first().filter(|_| is_current) else { continue };
+            let Some(line) = page.first_command(&player.world).filter(|_| is_current) else { continue };
             if !Scene::all(&player.world, player.engine(), &self.memory).all(Scene::has_noticed) {
                 self.new_pages.push(page);
             } else if self.tried.insert(format!("{} {line}", page.notice.subject)) {
@@ -271,6 +272,10 @@ impl Watcher for Referee {
                 self.report(
                     deeds::check_mode(world, engine, run).or_else(|| deeds::check_start(scene(scenario)?, run)),
                 );
+                let moved = declared_service(world, engine, scenario).filter(|_| is_move(run));
+                for member in moved.into_iter().flat_map(|index| world.unit(index)) {
+                    self.memory.services[member].move_started_at = Some(world.now);
+                }
             }
             JournalEntry::IncidentOpened { scenario, .. } => {
                 self.report(scene(scenario).and_then(|scene| deeds::check_incident(scene, record.at)));
@@ -305,7 +310,8 @@ impl Watcher for Referee {
             self.report(finding);
         }
         if let Some(page) = self.pager.receive(world, notice) {
-            page.services.iter().for_each(|service| self.memory.services[*service].known_at = world.now);
+            remember::page(&mut self.memory, &page);
+            self.report(costs::check(world, &self.memory, &page));
             self.new_pages.push(page);
         }
     }

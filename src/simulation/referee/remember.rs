@@ -6,17 +6,16 @@ use super::memory::{Memory, Promise, SecondDaemon};
 use super::prediction::predicted_recovery;
 use super::protection::promised_region;
 use super::scene::Scene;
+use crate::simulation::pages::Page;
 use crate::simulation::rules::Breach;
-use crate::simulation::script::{
-    Action, ApplicationEvent, DAEMON, DaemonEvent, DatabaseEvent, Order, RouterState, ServiceEvent,
-};
+use crate::simulation::script::{Action, ApplicationEvent, DAEMON, DaemonEvent, DatabaseEvent, Order, ServiceEvent};
 use crate::simulation::world::World;
 use crate::simulation::world::probes::MARK_TTL;
 use crate::simulation::world::server::ServerId;
 use crate::simulation::world::work::Change;
 use crate::simulation::world::writes::Writes;
 use kernel::journal::state::run::RunLedger;
-use kernel::model::{Mode, RegionName};
+use kernel::model::{Mode, NoticeKind, RegionName};
 use kernel::{Answer, Engine, OperatorCommand, Refusal};
 
 /// The number of times that the daemon must set a record right.
@@ -184,12 +183,11 @@ pub(super) fn event(memory: &mut Memory, world: &World<'_>, engine: &Engine, act
         if !is_upkeep(action) {
             memory.services[index].promise = promise(Scene::new(world, engine, memory, index), action);
         }
-        memory.services[index].chosen = None;
+        (memory.services[index].chosen, memory.services[index].pages) = (None, 0);
     }
-    memory.last_event = world.now;
+    (memory.last_event, memory.commands) = (world.now, 0);
     memory.had_faults_before = memory.has_had_faults;
     memory.has_had_faults |= !is_ordinary(action);
-    memory.has_had_refusals |= matches!(action, Action::Router(RouterState::Refuses) | Action::Step(..));
     memory.have_people_interfered |= is_interference(action);
     match action {
         Action::Daemon(event) => daemon_event(memory, world, engine, event),
@@ -313,6 +311,7 @@ pub(super) fn command(
 ) {
     use OperatorCommand::{Approve, ApproveEvent, Execute, Failover, Reprotect, SkipSteps, StepApprove, StepSkip};
     let Ok(answer) = reply else { return };
+    memory.commands += 1;
     match command {
         StepSkip { .. } | StepApprove { .. } => memory.overruled.extend(answer.run.clone()),
         SkipSteps { steps } => memory.overruled.extend(steps.iter().map(|step| step.run.clone())),
@@ -324,6 +323,19 @@ pub(super) fn command(
     // They are the operator's word that the other daemon is gone.
     if matches!(command, Failover { .. } | Execute { .. } | Reprotect { .. }) {
         forget_second_daemon(memory);
+    }
+}
+
+pub(super) fn page(memory: &mut Memory, page: &Page) {
+    for &service in &page.services {
+        let own = &mut memory.services[service];
+        own.pages += 1;
+        if page.has_command_or_cause() {
+            (own.known_at, own.told_at) = (page.at, page.at);
+        } else if page.notice.kind == NoticeKind::RunStarted {
+            // Until that move is late, there is nothing more to know.
+            own.known_at = page.at;
+        }
     }
 }
 

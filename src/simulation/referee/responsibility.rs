@@ -1,7 +1,7 @@
 //! Says when the daemon must end an outage, and when the design leaves that to a person.
 
 use super::memory::Help;
-use super::scene::{Scene, is_stopped};
+use super::scene::Scene;
 use crate::simulation::world::server::ServerId;
 use kernel::journal::state::incident::Incident;
 use kernel::journal::state::run::RunLedger;
@@ -25,10 +25,7 @@ pub(super) fn is_responsible(scene: Scene<'_>) -> bool {
 /// True if the next move is left to a person, even where it would be safe.
 fn needs_person(scene: Scene<'_>) -> bool {
     let is_owners_wish = scene.mode() != Mode::Auto || scene.limits.needs_person || is_limited(scene);
-    // A call that was refused for good is not repeated by itself.
-    let awaits_retry = scene.memory.has_had_refusals && scene.active_run().is_some_and(is_stopped);
     is_owners_wish
-        || awaits_retry
         || scene.memory.have_people_interfered
         || is_loss_unknown(scene)
         || is_rejoin_too_slow(scene)

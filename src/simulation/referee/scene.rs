@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::limits::{Limits, MARGIN};
-use super::memory::{Memory, SecondDaemon, ServiceMemory};
+use super::memory::{Memory, PlanStep, SecondDaemon, ServiceMemory};
 use crate::simulation::rules::{Breach, Finding};
-use crate::simulation::script::{DAEMON, ManagedStatus, RouterState, StepRef};
+use crate::simulation::script::{DAEMON, ManagedStatus, RouterState, StepStatement};
 use crate::simulation::world::World;
 use crate::simulation::world::server::{Server, ServerId};
 use crate::simulation::world::services::Service;
@@ -147,10 +147,27 @@ impl<'s> Scene<'s> {
         records.into_iter().all(|record| self.world.records[record].target == *self.name(region))
     }
 
-    /// True if the daemon can see that the whole unit would work in a region, and can bring the clients there.
+    /// True if the daemon can see that the service would work in a region, and can bring it up there.
+    fn could_work(self, region: usize) -> bool {
+        self.is_sound(region) && !self.has_failing_step_in(region)
+    }
+
+    /// True if the service is down, and would be so in every region. A move of its unit takes nothing from it.
+    pub(super) fn is_hopeless(self) -> bool {
+        let is_hidden = |region| !self.is_visible(region) && !self.world.network.is_lost(self.name(region).as_str());
+        !self.is_served() && !self.service.regions().any(|region| self.could_work(region) || is_hidden(region))
+    }
+
+    /// True if `test` holds in this region for the service, and for each other member of its unit that is not hopeless.
+    pub(super) fn for_members_with_hope(self, region: usize, test: impl Fn(Self, usize) -> bool) -> bool {
+        self.for_unit(region, |member, own| test(member, own) || (member.index != self.index && member.is_hopeless()))
+    }
+
+    /// True if the daemon can see that the service would work in a region, can bring the clients there, and would take
+    /// nothing from another member by that.
     pub(super) fn could_serve(self, region: usize) -> bool {
-        self.for_unit(region, |member, own| {
-            member.is_sound(own) && (member.router_works() || member.has_all_records(own))
+        self.for_members_with_hope(region, |member, own| {
+            member.could_work(own) && (member.router_works() || member.has_all_records(own))
         })
     }
 
@@ -209,13 +226,22 @@ impl<'s> Scene<'s> {
         self.engine.ledger().active_run_of(&self.service.name)
     }
 
-    /// True if the script keeps a step from working that the unit needs, or a service that it waits for.
-    fn has_failing_step(self) -> bool {
-        let is_needed = |failing: &StepRef| {
-            let mut steps = self.related().flat_map(|other| &other.own.steps);
-            steps.any(|(plan, step)| failing.step == *step && failing.is_in(plan))
-        };
-        self.world.steps.failing().any(is_needed)
+    /// Returns the service's steps that the script keeps from working, each with the region to which that is limited.
+    fn failing_steps(self) -> impl Iterator<Item = (&'s PlanStep, Option<&'s RegionName>)> {
+        self.world.steps.failing().flat_map(move |StepStatement { step: failing, side, .. }| {
+            let steps = self.own.steps.iter().filter(|own| failing.step == own.name && failing.is_in(&own.plan));
+            steps.map(|own| (own, side.as_ref()))
+        })
+    }
+
+    /// True if a step keeps the service from coming up in this one region.
+    pub(super) fn has_failing_step_in(self, region: usize) -> bool {
+        self.failing_steps().any(|(step, side)| step.brings_up && side == Some(self.name(region)))
+    }
+
+    /// True if a step fails that the unit, or a service that it waits for, may need wherever it is to serve.
+    fn has_failing_step_everywhere(self) -> bool {
+        self.related().flat_map(Self::failing_steps).any(|(step, side)| !step.brings_up || side.is_none())
     }
 
     /// True if the last fence of a former primary is under way, or has failed.
@@ -294,7 +320,7 @@ impl<'s> Scene<'s> {
             && self.related().filter_map(Self::active_run).all(|run| run.paused.is_none())
             && self.memory.second_daemon == SecondDaemon::Absent
             && self.world.now >= self.memory.daemon_ready_at
-            && !self.has_failing_step()
+            && !self.has_failing_step_everywhere()
             && self.mode() != Mode::AlertOnly
     }
 
@@ -315,7 +341,7 @@ impl<'s> Scene<'s> {
                 || scene.servers(region).any(|server| server.is_disk_full || server.status == ManagedStatus::Unnoticed)
         };
         !self.router_works()
-            || self.has_failing_step()
+            || self.related().flat_map(Self::failing_steps).next().is_some()
             || self.related().any(|other| other.service.regions().any(|region| is_hidden(other, region)))
     }
 

@@ -2,11 +2,13 @@
 
 mod cases;
 mod drawn_shape;
+mod pairs;
 mod random;
 mod shapes;
 mod views;
 
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 
 use super::file::{SUFFIX, TestFile};
 use super::history::History;
@@ -40,6 +42,17 @@ fn choose_packing() {
     if is_full_run() {
         kernel::model::sabotage::pack_early();
     }
+}
+
+/// Returns the result for each item, in no order.
+fn on_all_cores<T, R: Send>(items: impl Iterator<Item = T> + Send, play: impl Fn(T) -> R + Sync) -> Vec<R> {
+    let items = Mutex::new(items);
+    let work = || std::iter::from_fn(|| items.lock().unwrap().next()).map(&play).collect::<Vec<R>>();
+    std::thread::scope(|scope| {
+        let workers: Vec<_> =
+            (0..std::thread::available_parallelism().unwrap().get()).map(|_| scope.spawn(work)).collect();
+        workers.into_iter().flat_map(|worker| worker.join().unwrap()).collect()
+    })
 }
 
 /// Returns a line for each event, decision, finished step and notice.

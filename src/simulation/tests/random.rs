@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::Mutex;
 
 use super::shapes::Shape;
-use super::{env_number, path, sample_step, timeline};
+use super::{env_number, on_all_cores, path, sample_step, timeline};
 use crate::cli::advice::read_command;
 use crate::simulation::file::{Test, TestFile};
 use crate::simulation::model::Model;
@@ -24,10 +23,12 @@ fn read_test(text: &str, model: &Model) -> Test {
     tests.unwrap_or_else(|diagnostics| panic!("{diagnostics}\n{text}")).remove(0)
 }
 
-/// Reads a file of tests whose names begin with their shapes.
+/// Reads a file of tests whose names begin with their shapes. `SIM_SHAPE` selects those with a text in their name.
 fn read_list(file: &str) -> impl Iterator<Item = (Test, Model)> + use<> {
     let text = std::fs::read_to_string(path("src/simulation/tests").join(file)).unwrap();
-    let entries: Vec<String> = text.split("\n[[test]]").skip(1).map(str::to_owned).collect();
+    let selected = std::env::var("SIM_SHAPE").unwrap_or_default();
+    let is_selected = |entry: &&str| entry.split('"').nth(1).is_some_and(|name| name.contains(&selected));
+    let entries: Vec<String> = text.split("\n[[test]]").skip(1).filter(is_selected).map(str::to_owned).collect();
     entries.into_iter().map(|entry| {
         let model = Shape::named(entry.split(['"', ':']).nth(1).expect("a name")).model();
         (read_test(&format!("[[test]]{entry}"), &model), model)
@@ -43,10 +44,10 @@ fn script_of(test: &Test) -> Script {
     Script { services: Vec::new(), events: test.events() }
 }
 
-/// True if the list has the history of this seed.
-fn is_known(shape: &Shape, seed: u64) -> bool {
+/// True if the list has this history of the shape, such as `seed 17`.
+pub(super) fn is_known(shape: &Shape, history: &str) -> bool {
     let list = std::fs::read_to_string(path("src/simulation/tests/known_wrong.toml")).unwrap();
-    list.contains(&format!("\"{shape}: seed {seed}:"))
+    list.contains(&format!("\"{shape}: {history}:"))
 }
 
 #[test]
@@ -111,7 +112,9 @@ fn search(shape: &Shape, seeds: std::ops::Range<u64>) -> usize {
         let (script, history) = search.draw(seed).unwrap();
         let mishaps = &history.player.mishaps;
         assert!(mishaps.is_empty(), "{shape}, seed {seed}: {mishaps:?}\n{}", timeline(&history));
-        let Some(mut wrong) = Wrong::of(script, &history).filter(|_| !is_known(shape, seed)) else { continue };
+        let Some(mut wrong) = Wrong::of(script, &history).filter(|_| !is_known(shape, &format!("seed {seed}"))) else {
+            continue;
+        };
         unknown += 1;
         wrong.shrink(&model, read_command);
         let test = wrong.to_test(&format!("{shape}: seed {seed}:"));
@@ -134,16 +137,8 @@ fn random_histories_are_right_or_known() {
     let drawn =
         (first..first + env_number("SIM_DRAWN").unwrap_or(DRAWN)).map(|seed| (Shape::Drawn(seed), seed..seed + 1));
     let shapes = written.chain(drawn).filter(|(shape, _)| shape.to_string().contains(&selected));
-    let shapes = Mutex::new(shapes.step_by(step as usize));
-    let work = || {
-        let next = std::iter::from_fn(|| shapes.lock().unwrap().next());
-        next.map(|(shape, seeds)| search(&shape, seeds)).sum::<usize>()
-    };
-    let unknown: usize = std::thread::scope(|scope| {
-        let workers: Vec<_> =
-            (0..std::thread::available_parallelism().unwrap().get()).map(|_| scope.spawn(work)).collect();
-        workers.into_iter().map(|worker| worker.join().unwrap()).sum()
-    });
+    let unknown: usize =
+        on_all_cores(shapes.step_by(step as usize), |(shape, seeds)| search(&shape, seeds)).iter().sum();
     assert_eq!(unknown, 0, "wrong histories that known_wrong.toml does not have are printed above");
 }
 

@@ -57,12 +57,25 @@ impl Shape {
     }
 
     pub(super) fn model(&self) -> Model {
+        self.load(&self.text())
+    }
+
+    /// Returns the model of one service that has the databases of all services, and the other parts of the last one.
+    pub(super) fn merged(&self) -> Model {
+        let text = self.text();
+        let (first, last) = (text.find("[services.").unwrap(), text.rfind("[services.").unwrap());
+        let is_missing = |line: &&str| line.starts_with("database.") && !text[last..].contains(line);
+        let databases = Vec::from_iter(text[first..last].lines().filter(is_missing));
+        self.load(&format!("{}{}{}\n", &text[..first], &text[last..], databases.join("\n")))
+    }
+
+    fn load(&self, own: &str) -> Model {
         super::choose_packing();
         // A drawn shape takes the place of any file, for the sake of `conf.d`.
         let file = if let Self::Written { file, .. } = self { file } else { "stateless" };
         let main = path(&format!("src/simulation/tests/shapes/{file}.toml"));
         let texts = source_files(&main).into_iter().map(|file| {
-            let text = if file == main { self.text() } else { self.vary(&std::fs::read_to_string(&file).unwrap()) };
+            let text = if file == main { own.to_owned() } else { self.vary(&std::fs::read_to_string(&file).unwrap()) };
             (file, text)
         });
         let loaded = load_texts(&LoadOptions::file_only(&main), &texts.collect());

@@ -63,7 +63,7 @@ impl World<'_> {
             Action::StepTime(time) => self.steps.usual_time = Some(*time),
             Action::CallTime(time) => self.steps.latency = *time,
             Action::Repair => self.repair(),
-            Action::Step(step, behavior) => self.steps.set_behavior(step.clone(), *behavior),
+            Action::Step(statement) => self.steps.set_behavior(statement.clone()),
             Action::Command { .. } | Action::Daemon(_) | Action::OnCall(_) | Action::TryProtection => {}
         }
         self.react();

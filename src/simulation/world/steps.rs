@@ -8,7 +8,7 @@ use super::impact::parameters;
 use super::work::{Accepted, Awaited, Change, Progress, StepImpact};
 use super::{Seat, World};
 use crate::backtest::driver::CallReply;
-use crate::simulation::script::{RouterState, StepBehavior, StepRef};
+use crate::simulation::script::{RouterState, StepBehavior, StepStatement};
 use kernel::journal::state::run::RunLedger;
 use kernel::model::execution::drill::is_or_comes_from;
 use kernel::model::{Applied, Blocker, CallOutcome, Observed, Outputs, Phase, Settings, StepCall, Verified};
@@ -72,18 +72,20 @@ impl World<'_> {
     }
 
     fn behavior(&self, seat: &Seat, call: &StepCall, run: &RunLedger, impact: &StepImpact) -> StepBehavior {
-        let applies = |step: &StepRef| step.is_in(&run.plan.name) && is_or_comes_from(&call.step, step.step.as_str());
-        let statement = self.steps.behaviors.iter().rfind(|(step, _)| applies(step));
-        let mut places = impact
-            .servers
-            .iter()
-            .map(|server| self.databases[*server].place())
-            .chain(impact.regions.iter().map(|region| region.as_str()));
+        let places = || {
+            let of_servers = impact.servers.iter().map(|server| self.databases[*server].place());
+            of_servers.chain(impact.regions.iter().map(|region| region.as_str()))
+        };
+        let statement = self.steps.behaviors.iter().rfind(|StepStatement { step, side, .. }| {
+            step.is_in(&run.plan.name)
+                && is_or_comes_from(&call.step, step.step.as_str())
+                && side.as_ref().is_none_or(|side| places().any(|place| place == side.as_str()))
+        });
         let is_reachable = !self.is_isolated(seat)
             && self.has_targets(impact)
-            && places.all(|place| self.network.are_linked(seat.place(), place))
+            && places().all(|place| self.network.are_linked(seat.place(), place))
             && !(impact.calls_router && self.network.router == RouterState::Silent);
-        match statement.map_or(StepBehavior::Usual, |(_, behavior)| *behavior) {
+        match statement.map_or(StepBehavior::Usual, |statement| statement.behavior) {
             StepBehavior::Works => StepBehavior::Works,
             behavior if !is_reachable && (impact.is_of_part || behavior == StepBehavior::Usual) => StepBehavior::Hangs,
             behavior => behavior,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::server::ServerId;
 use super::services::{RecordId, Size};
-use crate::simulation::script::{StepBehavior, StepRef};
+use crate::simulation::script::{StepBehavior, StepStatement};
 use kernel::model::{Epoch, MonoTime, Outputs, RegionName, RunId, StepName, WallTime};
 
 #[derive(Clone, Debug)]
@@ -91,7 +91,7 @@ pub(super) struct Accepted {
 #[derive(Clone, Debug, Default)]
 pub(in crate::simulation) struct Steps {
     /// The statements of the script. The last one that matches counts.
-    pub(in crate::simulation) behaviors: Vec<(StepRef, StepBehavior)>,
+    pub(in crate::simulation) behaviors: Vec<StepStatement>,
     /// Without this, a step takes its estimate.
     pub(super) usual_time: Option<Duration>,
     /// The time that a call needs to reach its target.
@@ -101,14 +101,13 @@ pub(in crate::simulation) struct Steps {
 }
 
 impl Steps {
-    pub(super) fn set_behavior(&mut self, step: StepRef, behavior: StepBehavior) {
-        self.behaviors.retain(|(other, _)| *other != step);
-        self.behaviors.push((step, behavior));
+    pub(super) fn set_behavior(&mut self, new: StepStatement) {
+        self.behaviors.retain(|old| old.step != new.step || (new.side.is_some() && old.side != new.side));
+        self.behaviors.push(new);
     }
 
-    /// Returns the steps that the script keeps from working.
-    pub(in crate::simulation) fn failing(&self) -> impl Iterator<Item = &StepRef> {
-        let behaviors = self.behaviors.iter();
-        behaviors.filter(|(_, own)| !matches!(own, StepBehavior::Usual | StepBehavior::Works)).map(|(step, _)| step)
+    /// Returns the statements that keep a step from working.
+    pub(in crate::simulation) fn failing(&self) -> impl Iterator<Item = &StepStatement> {
+        self.behaviors.iter().filter(|own| !matches!(own.behavior, StepBehavior::Usual | StepBehavior::Works))
     }
 }
