@@ -3,7 +3,7 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help build test test-long test-on-servers test-offline test-demo test-simulator build-tests check-long-requirements nightly advisories lint sim cases rustdoc servers histories mutants faults chaos fuzz packages from-source upgrade demo screenshots bench bench-detect bench-runtime bench-cost clean
+.PHONY: help build test test-long test-on-servers test-offline test-demo test-simulator build-tests check-long-requirements nightly advisories lint sim cases rustdoc servers histories pairs mutants faults chaos fuzz packages from-source upgrade demo screenshots bench bench-detect bench-runtime bench-cost clean
 export PATH := $(PATH):$(HOME)/.cargo/bin
 
 # `make test` builds just what `cargo test` builds. The long suites need an optimized kernel, and get a build of our own
@@ -39,8 +39,8 @@ build: ## The optimized binary: target/release/failoverd
 ROUND_TRIPS := two_way::pairs:: two_way::mysql::mariadb every_aws_action_completes
 AT_NIGHT := $(shell grep '^[a-z]' tests/it/at_night.txt)
 # The tests of declared services that play only a tenth without SIM_FULL. CI plays all histories that were once wrong,
-# and one of each shape. The night plays everything.
-HISTORIES := tests::random::
+# one of each shape, and a seeded share of the pairs of faults. The night plays everything.
+HISTORIES := tests::random:: simulation::tests::pairs::
 CASES := $(HISTORIES) cases::pairs:: cases::every_command:: cases::formats::
 
 # The time limit ends a test that hangs.
@@ -109,6 +109,10 @@ servers: check-long-requirements ## The tests on servers that CI leaves out: tes
 histories: ## Random histories of declared services on each shape: EACH=100, DRAWN=5000 shapes, from FROM=0, for SHAPE=cold/2 only
 	@SIM_HISTORIES=$(or $(EACH),100) SIM_DRAWN=$(or $(DRAWN),5000) SIM_FROM=$(or $(FROM),0) SIM_SHAPE=$(SHAPE) \
 	cargo test $(CARGO_FLAGS) --quiet --lib -- --nocapture random_histories_are_right_or_known
+
+pairs: ## Every pair of faults on each shape, for hours: one in SHARE=1, seeded by FROM=0, for SHAPE=cold/2 only
+	@SIM_PAIRS=$(or $(SHARE),1) SIM_FROM=$(or $(FROM),0) SIM_SHAPE=$(SHAPE) \
+	cargo test $(CARGO_FLAGS) --quiet --lib -- --nocapture pairs_of_faults_are_right_or_known
 
 # It builds the kernel alone, which spares the dependencies of the other crates.
 SIM_TEST := $(HUGE_PAGES) cargo test --locked --profile sim --package failoverd-kernel

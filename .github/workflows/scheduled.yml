@@ -14,7 +14,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [sim, cases, rustdoc, servers, faults, histories, chaos, fuzz, advisories]
+        part: [sim, cases, rustdoc, servers, faults, histories, pairs, chaos, fuzz, advisories]
     runs-on: ubuntu-latest
     timeout-minutes: 300
     container:

@@ -49,18 +49,27 @@ impl Page {
     /// Returns the command that a person runs: the first, unless the page says to compare. People then know what no
     /// probe shows, which is whose writes are the customers'.
     pub(super) fn first_command(&self, world: &World<'_>) -> Option<&String> {
-        let lost = |offer: &&Offer| {
-            let servers = world.services[offer.service].databases.iter().map(|own| own.servers[offer.region]);
+        let chosen = self.offers.iter().map(|own| (own.has_caveat, own.service, own.region, &own.command));
+        let approvals = self.commands.iter().filter(|line| line.starts_with("approve INC-")).filter_map(|line| {
+            let scenario = world.model.settings.scenario(self.notice.scenario.as_ref()?)?;
+            let service = world.service_index(&scenario.service)?;
+            Some((false, service, world.services[service].region(&scenario.regions.as_ref()?.to)?, line))
+        });
+        let cheapest = approvals.chain(chosen).min_by_key(|(has_caveat, service, region, line)| {
+            let servers = world.services[*service].databases.iter().map(|own| own.servers[*region]);
             let lacks = |server| world.databases.cluster(server).acknowledged.without(&world.databases[server].log);
-            (offer.has_caveat, servers.map(|server| lacks(server).duration()).max())
-        };
-        let cheapest = self.offers.iter().filter(|_| self.asks_to_compare()).min_by_key(lost);
-        cheapest.map(|offer| &offer.command).or(self.commands.first())
+            let position = self.commands.iter().position(|own| own == *line);
+            (*has_caveat, servers.map(|server| lacks(server).duration()).max(), position)
+        });
+        let first = self.commands.first()?;
+        let is_choice = self.asks_to_compare() && !first.starts_with("step");
+        Some(cheapest.filter(|_| is_choice).map_or(first, |(.., line)| line))
     }
 
     /// False for a page that only says that a run has started, has recovered, or is late for no reason that it names.
     pub(super) fn has_command_or_cause(&self) -> bool {
         !self.commands.is_empty()
+            || self.notice.subject.contains("`failoverd resume`")
             || match self.notice.kind {
                 NoticeKind::RunStarted | NoticeKind::RunRecovered => false,
                 NoticeKind::RunOverdue => !self.notice.subject.contains("has not started (failoverd"),

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::model::{ActionSpec, EffectKind, Gate, Plan, ReplicationPair, ScenarioSettings, Step, StepName, Work};
+use crate::model::{
+    ActionSpec, AdjustmentKind, EffectKind, Gate, Plan, ReplicationPair, ScenarioSettings, Step, StepName, Work,
+};
 use crate::plan::ancestors;
 
 /// True for an action after which the service runs elsewhere.
@@ -34,6 +36,36 @@ pub(crate) fn effect(step: &Step) -> Option<EffectKind> {
 pub(crate) fn steps_before(plan: &Plan, kind: EffectKind) -> BTreeSet<StepName> {
     let steps = plan.steps.iter().filter(|step| effect(step) == Some(kind) && !step.terms.post_recovery);
     steps.flat_map(|step| ancestors(plan, &step.name)).collect()
+}
+
+/// True if the old region may no longer serve its clients after this step: a fence, a promotion, or the stop of their
+/// application.
+///
+/// Workloads that clients need and that must not run in two regions are stopped just before the fence, or beside it. A
+/// stop that comes earlier is that of a worker.
+pub(crate) fn interrupts(plan: &Plan, step: &Step) -> bool {
+    let is_fence = |step: &Step| {
+        matches!(effect(step), Some(EffectKind::Fence | EffectKind::Promote)) && !step.terms.post_recovery
+    };
+    let is_stop = step.terms.adjustment().is_some_and(|sizing| sizing.change == AdjustmentKind::Stop);
+    if !is_stop || step.terms.post_recovery {
+        return is_fence(step);
+    }
+    plan.steps.iter().any(|next| is_fence(next) && next.after.contains(&step.name))
+        || !steps_before(plan, EffectKind::Fence).contains(&step.name)
+}
+
+/// Returns the positions of the steps that interrupt the clients, and follow no other that does.
+pub(crate) fn first_interruptions(plan: &Plan) -> Vec<usize> {
+    let all: BTreeSet<StepName> =
+        plan.steps.iter().filter(|step| interrupts(plan, step)).map(|step| step.name.clone()).collect();
+    let is_first = |name: &StepName| all.contains(name) && ancestors(plan, name).is_disjoint(&all);
+    (0..plan.steps.len()).filter(|index| is_first(&plan.steps[*index].name)).collect()
+}
+
+/// Returns the steps that come before the clients are interrupted.
+pub(crate) fn preparations(plan: &Plan) -> BTreeSet<StepName> {
+    first_interruptions(plan).into_iter().flat_map(|index| ancestors(plan, &plan.steps[index].name)).collect()
 }
 
 /// True if a pending step before the move may repair the target: it has one of these effects, or is a manual step.

@@ -6,9 +6,8 @@ use crate::model::execution::reference::Reference;
 pub(crate) use crate::model::execution::router_check::is_router_check;
 pub use crate::model::execution::router_check::{checked_route, router_check};
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{ActionSpec, AdjustmentKind, EffectKind, HumanDuration, OnError, Plan, Step, StepName, Terms, Work};
-use crate::plan::ancestors;
-use crate::plan::moves::{effect, steps_before};
+use crate::model::{ActionSpec, EffectKind, HumanDuration, OnError, Plan, Step, StepName, Terms, Work};
+use crate::plan::moves::{effect, first_interruptions, steps_before};
 
 /// Returns a check for each router that the move needs after its promotion, and that `needs_proof`.
 pub(crate) fn router_checks(plan: &Plan, needs_proof: impl Fn(&ActionSpec) -> bool) -> Vec<Step> {
@@ -43,21 +42,7 @@ pub(crate) fn router_checks(plan: &Plan, needs_proof: impl Fn(&ActionSpec) -> bo
 /// Inserts the checks immediately before the plan first keeps clients from writing.
 pub(crate) fn insert_router_checks(plan: &mut Plan, mut checks: Vec<Step>) {
     checks.retain(|check| plan.step(&check.name).is_none());
-    let is_fence = |step: &Step| {
-        matches!(effect(step), Some(EffectKind::Fence | EffectKind::Promote)) && !step.terms.post_recovery
-    };
-    // Workloads that clients need and that must not run in two regions are stopped just before the fence, or beside it.
-    let before_fence = steps_before(plan, EffectKind::Fence);
-    let is_last_stop = |step: &Step| {
-        let is_next = |fence: &Step| is_fence(fence) && fence.after.contains(&step.name);
-        step.terms.adjustment().is_some_and(|sizing| sizing.change == AdjustmentKind::Stop)
-            && !step.terms.post_recovery
-            && (!before_fence.contains(&step.name) || plan.steps.iter().any(is_next))
-    };
-    let interruptions: BTreeSet<StepName> =
-        plan.steps.iter().filter(|step| is_fence(step) || is_last_stop(step)).map(|step| step.name.clone()).collect();
-    let is_first = |name: &StepName| interruptions.contains(name) && ancestors(plan, name).is_disjoint(&interruptions);
-    let firsts: Vec<usize> = (0..plan.steps.len()).filter(|index| is_first(&plan.steps[*index].name)).collect();
+    let firsts = first_interruptions(plan);
     let Some(&position) = firsts.first() else { return };
     let after = plan.steps[position].after.clone();
     for index in firsts {

@@ -24,11 +24,12 @@ use crate::run::state::driver::{Driver, relied_on};
 use crate::run::state::precheck::Precheck;
 use crate::run::steps::begin::{begin_step, drive_verify_probe, prompt_operator};
 use crate::run::steps::call::{abandon_calls, apply_step, dispatch_call};
-use crate::run::steps::delegate::{Barriers, abort_together, take_result};
+use crate::run::steps::delegate::{Barriers, abort_together, take_over_routes, take_result, take_result_of_route};
 use crate::run::steps::end::{continue_short, done, end_step, fail_step, time_out};
 use crate::run::steps::growth::stall_reason;
-use crate::run::steps::lost_fence::{give_up_lost_fence, is_waiting_for_other_run};
+use crate::run::steps::lost_fence::give_up_lost_fence;
 use crate::run::steps::outcome::{on_call_lost, on_step_outcome, recheck_target};
+use crate::run::steps::waits::displace_upkeep;
 use crate::run::undo::{drive_abort, on_undo_outcome};
 use crate::wording::steps::{CallFailure, StepEvidence, StepFailure};
 
@@ -42,6 +43,7 @@ pub(crate) fn drive(cx: &mut RunContext<'_>, now: Now) -> bool {
     cx.runs.relied_on = relied_on(cx.journal.ledger(), &drivers);
     let mut barriers = Barriers::new(cx.inputs(), now, &drivers);
     for _ in 0..MAX_ROUNDS {
+        take_over_routes(cx.inputs(), now, &mut drivers, &barriers);
         for driver in &mut drivers {
             drive_run(cx, now, driver, &barriers);
         }
@@ -62,7 +64,7 @@ fn drive_run(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, barriers: &
             break;
         }
     }
-    check_overdue(cx, now, driver);
+    check_overdue(cx, now, driver, barriers);
 }
 
 fn drive_once(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, barriers: &Barriers) -> bool {
@@ -147,10 +149,12 @@ fn drive_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: Ste
         !paused && activity.gate.is_none() && activity.deadline.is_some_and(|deadline| now.mono >= deadline);
     match &activity.state {
         ActivityState::Idle if paused || !run.is_step_ready(index) => false,
-        ActivityState::Idle if is_waiting_for_other_run(cx.journal.ledger(), now, driver, index) => false,
+        ActivityState::Idle if driver.waits_for(cx.journal.ledger(), index).is_some() => {
+            displace_upkeep(cx, now, driver, index)
+        }
         ActivityState::Idle if barriers.holds(&run.id, index) => false,
         ActivityState::Idle if driver.delegate_of(index).is_some() => take_result(cx, now, driver, index),
-        ActivityState::Idle => begin_step(cx, now, driver, index),
+        ActivityState::Idle => take_result_of_route(cx, now, driver, index) || begin_step(cx, now, driver, index),
         ActivityState::Unclear { .. } if paused => false,
         ActivityState::Unclear { .. } => begin_step(cx, now, driver, index),
         ActivityState::Calling { until, .. } if now.mono < *until + CALL_GRACE => false,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::placement::advice::alternatives;
-use crate::decide::placement::observe::run::{interrupted_at, overrun_time};
+use crate::decide::placement::observe::run::overrun_time;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;
@@ -16,9 +16,11 @@ use crate::report::run_schedule::PATIENCE;
 use crate::run::context::RunContext;
 use crate::run::state::activity::ActivityState;
 use crate::run::state::driver::Driver;
+use crate::run::steps::delegate::Barriers;
 use crate::run::steps::end::stop_of;
 use crate::run::steps::retry::is_optional;
 use crate::run::title::step_title;
+use crate::wording::advice::{Advice, Suggestion};
 use crate::wording::{Lateness, RunFact, SlowStep, StepTitle};
 
 /// The time for which a step of a reprotect may report nothing new, unless its estimate is longer.
@@ -28,7 +30,7 @@ const MAX_STALL: Duration = Duration::from_secs(30);
 
 /// Pages at most once per run for an RTO at risk, and once for a missed RTO. From then on, it pages whenever a run that
 /// has got going again stalls anew: that is another fault, and nothing else would report it before the step's timeout.
-pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) {
+pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, barriers: &Barriers) {
     driver.overdue.wake = None;
     let Some(run) = cx.journal.ledger().runs.get(&driver.run) else { return };
     if run.purpose.is_background() || BackupPlan::of(&run.plan).is_some() {
@@ -39,7 +41,7 @@ pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driv
         return check_progress(cx, now, driver);
     }
     let is_recovery = !matches!(run.purpose, Purpose::Drill { .. } | Purpose::TwoPrimaries { .. });
-    let is_outage = !run.is_planned() || run.has_begun_move() || interrupted_at(run).is_some();
+    let is_outage = !run.is_planned() || run.has_begun_move() || run.interrupted_at().is_some();
     if !is_recovery || !is_outage || run.ended.is_some() || run.abort.is_some() || run.is_recovered() {
         return;
     }
@@ -54,8 +56,10 @@ pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driv
     if due.is_none() && slowest.is_some_and(|(at, _)| now.mono < at) {
         driver.overdue.has_warned = false;
     }
+    let is_paused = cx.journal.ledger().paused.is_some();
+    let slowest = if is_paused { paused_interruption(now, run) } else { slowest };
     let slowest = slowest.filter(|_| !driver.overdue.has_warned);
-    let overrun = if cx.is_suspended(&run.id) { None } else { slowest };
+    let overrun = if cx.is_suspended(&run.id) && !is_paused { None } else { slowest };
     let warn_at = overrun.map(|(at, _)| match due {
         // Warn early enough to leave an operator a quarter of the RTO.
         Some(due) if at <= now.mono && holding.is_none() => {
@@ -84,9 +88,15 @@ pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driv
         _ => return,
     };
     let titled = step.map(|index| (index, step_title(run, index)));
-    let step = titled.as_ref().map(|(index, title)| slow_step(now, run, driver, *index, title));
+    let step = titled.as_ref().map(|(index, name)| {
+        let awaited = driver.waits_for(cx.journal.ledger(), *index).map(|(other, _)| &other.id);
+        match (slow_step(now, run, driver, *index, name), awaited.or(barriers.awaited(&id, *index))) {
+            (SlowStep::NotStarted(_), Some(other)) => SlowStep::WaitsFor { name, run: other },
+            (step, _) => step,
+        }
+    });
     // The page about the stop may have been replaced since, and this one would then be the newest without a command.
-    let advice = alternatives(cx.inputs(), now, run);
+    let advice = if is_paused { Advice(vec![Suggestion::EndPause]) } else { alternatives(cx.inputs(), now, run) };
     let stop = titled.as_ref().filter(|_| advice.is_empty()).and_then(|(index, _)| match &run.steps[*index].state {
         StepState::Parked { reason } => Some(stop_of(cx.inputs(), now, run, driver, *index, without_output(reason))),
         _ => None,
@@ -157,6 +167,14 @@ fn first_overrun(inputs: Inputs<'_>, run: &RunLedger, driver: &Driver) -> Option
         is_running.then(|| (started + overrun_time(inputs, run, index), index))
     };
     run.step_indexes().filter_map(overrun).min()
+}
+
+/// Returns the time at which a planned move would have ended, and its next step, if it has interrupted the clients. Whoever
+/// has paused the daemon may not know that, and no incident says so.
+fn paused_interruption(now: Now, run: &RunLedger) -> Option<(MonoTime, StepIndex)> {
+    let since = run.interrupted_at().filter(|_| run.is_planned())?;
+    let next = run.step_indexes().find(|index| !run.steps[*index].is_finished() && run.is_step_ready(*index))?;
+    Some((now.mono_of(since + remaining_estimate(run)), next))
 }
 
 /// Returns the estimated recovery time if every unfinished step started now.

@@ -16,12 +16,12 @@ use crate::model::execution::touch::ResourceKind;
 use crate::model::response::service_roles::SharedMove;
 use crate::model::text::without_output;
 use crate::model::{
-    AbortCause, Arguments, EffectKind, Importance, JournalEntry, NoticeKind, Now, Plan, PlanName, Purpose, RunId,
-    RunKind, ScenarioSettings, Settings, Step,
+    AbortCause, Arguments, Importance, JournalEntry, NoticeKind, Now, Plan, PlanName, Purpose, RunId, RunKind,
+    ScenarioSettings, Settings, Step,
 };
 use crate::notify::context::Emitter;
 use crate::plan::backup::BackupPlan;
-use crate::plan::moves::{moves, steps_before};
+use crate::plan::moves::{moves, preparations};
 use crate::plan::router_check::{insert_router_checks, router_checks};
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
@@ -188,12 +188,13 @@ pub(crate) fn enlist_services(cx: &mut RunContext<'_>, now: Now, others: &[Direc
     }
 }
 
-/// True if the database or the process that a move leaves may work and have the clients, now or by the time of its fence.
+/// True if the database or the process that a move leaves may work and have the clients, now or by the time that the
+/// move interrupts them.
 fn may_cut_off_clients(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, plan: &Plan) -> bool {
     let observed = Observed::new(inputs, now, direction);
-    let is_fence_late = || !steps_before(plan, EffectKind::Fence).is_empty();
+    let is_interruption_late = || !preparations(plan).is_empty();
     let may_work = match observed.source() {
-        _ if observed.is_source_lost() => is_fence_late(),
+        _ if observed.is_source_lost() => is_interruption_late(),
         Database::Absent => machines(inputs, now, direction, &direction.pair.from) == Machines::Answer,
         source => matches!(source, Database::Writable | Database::Unspecified | Database::Unknown),
     };

@@ -31,6 +31,8 @@ pub(crate) enum Suggestion {
     Choose(Offer),
     /// The commands that follow are refused in mode `alert-only`.
     RaiseMode,
+    /// A paused daemon repairs nothing, and refuses the commands that follow.
+    EndPause,
     /// Make a MySQL primary writable by hand.
     EndReadOnly,
     /// Use the hold's own remedy.
@@ -64,6 +66,10 @@ pub(crate) enum Suggestion {
     LookFirst {
         service: ServiceName,
     },
+    /// Each choice gives up more than the RPO.
+    Compare {
+        service: ServiceName,
+    },
     Explain {
         label: String,
     },
@@ -75,6 +81,9 @@ impl fmt::Display for Suggestion {
             Self::Choose(offer) => offer.fmt(f),
             Self::RaiseMode => {
                 f.write_str("The mode is alert-only, so the next commands need `failoverd mode approve` first")
+            }
+            Self::EndPause => {
+                f.write_str("Nothing is changed while the daemon is paused. To end the pause: `failoverd resume`")
             }
             Self::EndReadOnly => {
                 f.write_str("It has restarted read-only. To end that, run `SET GLOBAL read_only = 0` on it")
@@ -97,6 +106,12 @@ impl fmt::Display for Suggestion {
             }
             Self::LookFirst { service } => {
                 write!(f, "It is not known which writes matter more, so look first: `failoverd explain {service}`")
+            }
+            Self::Compare { service } => {
+                write!(
+                    f,
+                    "Every choice loses more than the RPO, so a person must compare: `failoverd explain {service}`"
+                )
             }
             Self::Explain { label } => write!(f, "To see what must change: `failoverd explain {label}`"),
         }

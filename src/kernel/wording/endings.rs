@@ -78,6 +78,10 @@ pub(crate) enum AbortReason<'a> {
     OtherStandbyFirst {
         region: &'a RegionName,
     },
+    /// The run that brings back this service needs the same server or workload.
+    RecoveryFirst {
+        service: &'a ServiceName,
+    },
 }
 
 impl fmt::Display for AbortReason<'_> {
@@ -118,6 +122,7 @@ impl fmt::Display for AbortReason<'_> {
                 write!(f, "the database in {region} has restarted and accepts writes")
             }
             Self::OtherStandbyFirst { region } => write!(f, "{region} is made a standby first"),
+            Self::RecoveryFirst { service } => write!(f, "{service} is brought back first"),
         }
     }
 }

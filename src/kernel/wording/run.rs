@@ -133,14 +133,25 @@ pub(crate) enum Lateness {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum SlowStep<'a> {
     NotStarted(&'a StepTitle),
+    /// It waits for a run of another service, or for a fence or a rejoin.
+    WaitsFor {
+        name: &'a StepTitle,
+        run: &'a RunId,
+    },
     Stopped(&'a StepTitle),
-    Running { name: &'a StepTitle, taken: Duration, expected: Duration, last_error: Option<&'a str> },
+    Running {
+        name: &'a StepTitle,
+        taken: Duration,
+        expected: Duration,
+        last_error: Option<&'a str>,
+    },
 }
 
 impl SlowStep<'_> {
     fn describe(self, run: &RunId) -> String {
         let state = match self {
             Self::NotStarted(name) => format!("{name} has not started"),
+            Self::WaitsFor { name, run } => format!("{name} waits for run {run}"),
             Self::Stopped(name) => format!("{name} is stopped"),
             Self::Running { name, taken, expected, last_error } => format!(
                 "{name} has taken {} instead of {}{}",

@@ -17,7 +17,9 @@ pub(super) fn check(world: &World<'_>, memory: &Memory, page: &Page) -> Option<F
     let understated = page.offers.iter().find_map(|offer| {
         let (shown, lost) = (offer.cost?, visible_loss(world, memory, offer));
         let noticed = memory.services[offer.service].limits.noticed;
-        (lost > shown + noticed && world.now > memory.last_event + noticed).then(|| {
+        // A journal from a backup does not know for how long each side has had the clients.
+        let could_know = world.now > memory.last_event + noticed && !memory.has_old_journal;
+        (lost > shown + noticed && could_know).then(|| {
             let text = format!("which loses {} of writes, and says {}", format_span(lost), format_span(shown));
             found(Breach::CostUnderstated, offer, text)
         })

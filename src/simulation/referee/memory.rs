@@ -51,7 +51,7 @@ pub(super) struct ServiceMemory {
     pub(super) known_at: MonoTime,
     /// The last time at which a page about it had a command or a cause.
     pub(super) told_at: MonoTime,
-    /// The time at which the daemon last started a move of its unit.
+    /// The start of the first move of its unit in the present outage, or of the move that has caused that.
     pub(super) move_started_at: Option<MonoTime>,
     /// The number of pages about it since the last event.
     pub(super) pages: u32,

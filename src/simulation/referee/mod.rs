@@ -274,7 +274,9 @@ impl Watcher for Referee {
                 );
                 let moved = declared_service(world, engine, scenario).filter(|_| is_move(run));
                 for member in moved.into_iter().flat_map(|index| world.unit(index)) {
-                    self.memory.services[member].move_started_at = Some(world.now);
+                    let own = &mut self.memory.services[member];
+                    own.move_started_at.take_if(|started| *started < own.served_at);
+                    own.move_started_at.get_or_insert(world.now);
                 }
             }
             JournalEntry::IncidentOpened { scenario, .. } => {

@@ -114,7 +114,11 @@ fn step_faults(alone: &History<'_>) -> Vec<Fault> {
     let service = &alone.player.world.services[0];
     let mut steps = BTreeSet::new();
     for run in alone.player.engine().ledger().runs.values().filter(|run| run.may_have_promoted() || run.has_routed()) {
-        let sent = run.plan.steps.iter().zip(&run.steps).filter(|(_, state)| state.attempts > 0);
+        // The proof of the router is in no configured plan, and has the faults of the router.
+        let configured = alone.player.model.settings.plan(&run.plan.name);
+        let sent = run.plan.steps.iter().zip(&run.steps).filter(|(step, state)| {
+            state.attempts > 0 && configured.is_some_and(|plan| plan.step(&step.name).is_some())
+        });
         steps.extend(sent.map(|(step, _)| format!("step {} of {}", step.name, run.plan.name)));
     }
     let on_each_side = |step: &String| {
@@ -242,6 +246,35 @@ impl Move {
         let rto = model.settings.scenarios.iter().map(|scenario| scenario.rto.get()).max().unwrap_or_default();
         history.run_until(history.player.elapsed().max(merged.player.elapsed()) + rto);
         are_served(history)
+    }
+}
+
+/// What ends a wait between two runs is kept only in memory. Wherever the daemon dies, the next one must come to the same
+/// end, and no two sides may take writes on the way.
+#[test]
+fn waits_between_runs_end_after_a_crash_at_any_step() {
+    let waits = [
+        ("two-databases/2/auto", ["10s: switchover shop --to west", "15100ms: shop-redis-west is down"]),
+        ("shared-name/2/auto", ["10s: region east is down", "47100ms: application of billing is down in west"]),
+        ("shared-name/2/auto", ["10s: region east is down", "47100ms: billing-redis-west is down"]),
+        ("warm-shared-database/2/auto", ["10s: switchover shop --to west", "15100ms: router is silent"]),
+    ];
+    for (shape, faults) in waits {
+        let model = Shape::named(shape).model();
+        let given = Vec::from_iter(faults.into_iter().chain(["on-call is away"]).map(str::to_owned));
+        let play = |given: &[String]| {
+            let history = script(&model, given).unwrap().play(&model, read_command);
+            let (world, shop) = (&history.player.world, history.player.world.services.last().unwrap());
+            let is_right = history.findings().is_empty() && world.is_served(shop);
+            assert!(is_right, "{shape}: {given:?}: {:?}\n{}", history.findings(), timeline(&history));
+            history
+        };
+        let undisturbed = play(&given);
+        let of_runs = undisturbed.player.trace().entries.iter().filter(|entry| entry.run.is_some());
+        let times: BTreeSet<u128> = of_runs.map(|entry| entry.at.as_millis() + 1).filter(|at| *at < 120_000).collect();
+        for at in times.into_iter().step_by(sample_step() as usize) {
+            play(&[given.clone(), vec![format!("{at}ms: daemon restarts")]].concat());
+        }
     }
 }
 

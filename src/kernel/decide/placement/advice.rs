@@ -14,7 +14,8 @@ use crate::decide::placement::observe::servers::{Observed, missing_databases};
 use crate::decide::placement::observe::serving::serving;
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::offers::{
-    RetryObjection, Serving, WayToStay, is_stay_contested, objection_to_retry, offered_choices, way_to_stay,
+    RetryObjection, Serving, WayToStay, is_stay_contested, needs_comparison, objection_to_retry, offered_choices,
+    way_to_stay,
 };
 use crate::decide::placement::service_state::{
     ACTIVE, Database, Fitness, MoveProgress, MoveStage, RegionId, Replication, Router, Traffic, Writes,
@@ -83,7 +84,7 @@ pub(crate) fn with_other_choices(
     let mut suggestions: Vec<Suggestion> = offers.into_iter().map(|(_, offer)| Suggestion::Choose(offer)).collect();
     // The remedy takes the place of the offer of its region, or else comes first.
     suggestions.splice(own.map_or(0..0, |own| own..own + 1), remedy);
-    Advice(suggestions)
+    Advice(comparison(inputs, now, &assessment).into_iter().chain(suggestions).collect())
 }
 
 /// Returns the choices other than the failover in this direction, for which approval is requested.
@@ -139,6 +140,14 @@ pub(crate) fn with_alternatives<'a>(inputs: Inputs<'_>, now: Now, run: &RunLedge
             RetryObjection::ActiveServes => ReasonToStay::ActiveServes { service, active },
             RetryObjection::RouterFails => ReasonToStay::RouterFails { service, active },
             RetryObjection::ActiveHasMore => ReasonToStay::ActiveHasMore { service, active },
+            // The run goes on by itself once its target works, and the side that it leaves is known not to.
+            RetryObjection::TargetFails(to)
+                if first == Some(ACTIVE)
+                    && assessment.member[to].database.answers()
+                    && circumstances(inputs, now, &assessment).is_active_likely_to_fail =>
+            {
+                return None;
+            }
             RetryObjection::TargetFails(to) => {
                 ReasonToStay::TargetFails { service, target: assessment.name(to).clone() }
             }
@@ -217,6 +226,9 @@ pub(crate) fn conflict_report(
             advice.0.insert(0, Suggestion::EndReadOnly);
         }
     }
+    if inputs.ledger.paused.is_some() && !advice.is_empty() {
+        advice.0.insert(0, Suggestion::EndPause);
+    }
     let (active, other) = (assessment.name(ACTIVE).clone(), assessment.name(region).clone());
     ConflictReport { service: service.clone(), active, other, fact, advice }
 }
@@ -265,7 +277,15 @@ fn list_offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Adv
     }
     let is_unclear = offers.len() > 1 && matches!(serving(inputs, now, assessment), Serving::Probably(_));
     let look = is_unclear.then(|| Suggestion::LookFirst { service: assessment.service().clone() });
+    let look = look.or_else(|| comparison(inputs, now, assessment));
     Advice(look.into_iter().chain(offers.into_iter().map(|(_, offer)| Suggestion::Choose(offer))).collect())
+}
+
+/// Returns the sentence that comes before the choices, if a person must compare them.
+fn comparison(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Option<Suggestion> {
+    let circumstances = circumstances(inputs, now, assessment);
+    let offered = offered_choices(&assessment.member, &assessment.decision, circumstances);
+    needs_comparison(&offered, circumstances).then(|| Suggestion::Compare { service: assessment.service().clone() })
 }
 
 /// Returns the choice that brings back the member which has left, if it has taken this one's clients along.

@@ -147,14 +147,15 @@ impl Choices {
                     && other.databases.iter().any(|shared| member.databases.contains(shared))
             });
         let has_unit_left = has_name_left
-            || has_other_routed
             || situation
                 .ongoing
                 .is_some_and(|ongoing| ongoing.phase == Phase::Arrived || member.current_move().is_none());
         let choice = |candidate: &Candidate| {
             let own = own_choice(member, member.region_at(candidate.place)?);
             let stranded = candidate.stranded.iter().copied().find(|other| *other != Stranded::Member(id));
-            let splits_unit = stranded.is_some() || (own.region == ACTIVE && has_unit_left);
+            let leaves_routed =
+                has_other_routed && member.current_move().is_some_and(|current| current.to != own.region);
+            let splits_unit = stranded.is_some() || leaves_routed || (own.region == ACTIVE && has_unit_left);
             let obstacle = match own.obstacle {
                 None | Some(Obstacle::Application | Obstacle::PartMissing) if splits_unit => Some(Obstacle::Member),
                 obstacle => obstacle,

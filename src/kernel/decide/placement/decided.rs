@@ -5,8 +5,8 @@ use std::sync::{Arc, OnceLock};
 
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::decision::{Decision, decide};
-use crate::decide::placement::service_state::{ServiceState, UnitRegionId};
-use crate::decide::placement::situation::{Losses, ServiceId, Situation, UnitMove};
+use crate::decide::placement::service_state::{Data, ServiceState, UnitRegionId};
+use crate::decide::placement::situation::{Losses, Phase, ServiceId, Situation, UnitMove};
 use crate::model::{MonoTime, RegionName, ServiceName};
 
 /// What was read about a member beside its parts.
@@ -55,6 +55,8 @@ impl DecidedUnit {
 
     /// Completes the situation from its members, and decides.
     pub(crate) fn decide(&mut self) {
+        self.situation.ongoing = self.readings.iter().filter_map(|reading| reading.ongoing).max();
+        self.share_measurements();
         let mut costs = BTreeMap::<UnitRegionId, (Amount, usize)>::new();
         for (member, reading) in self.situation.members.iter().zip(&self.readings) {
             for region in member.all() {
@@ -64,13 +66,52 @@ impl DecidedUnit {
         }
         self.situation.by_loss = costs.keys().copied().collect();
         self.situation.by_loss.sort_by_key(|place| costs[place]);
-        self.situation.ongoing = self.readings.iter().filter_map(|reading| reading.ongoing).max();
         let lacks = |place| (place, self.situation.losses(place, |id, region| self.readings[id.0].lacks[region.0]));
         let extra = |place| (place, self.situation.losses(place, |id, region| self.readings[id.0].extra[region.0]));
         self.extra = costs.keys().copied().map(extra).collect();
         self.lacks = costs.into_keys().map(lacks).collect();
         self.decision = decide(&self.situation);
     }
+
+    /// Gives the members that use the same servers one account of each region's data and of its own writes.
+    ///
+    /// Each member has probes and records of its own. If they disagreed about a server, one would wait for a person
+    /// while the other waits for it (right.toml: "members agree"). The most cautious account counts,
+    /// except for the target of a move. Only the lead has read that between its promotion and the next step, so only
+    /// the lead can tell the promotion's own write from a client's.
+    fn share_measurements(&mut self) {
+        let lead = self.situation.ongoing.and_then(|ongoing| match ongoing.phase {
+            Phase::Open(id) => Some((id.0, ongoing.to)),
+            Phase::Final | Phase::Arrived => None,
+        });
+        let mut users = BTreeMap::<_, Vec<(usize, usize)>>::new();
+        for (id, member) in self.situation.members.iter().enumerate().filter(|(_, own)| !own.databases.is_empty()) {
+            for region in member.others() {
+                users.entry((member.databases.clone(), member.places[region.0])).or_default().push((id, region.0));
+            }
+        }
+        for ((_, place), users) in users {
+            let account = |&(id, region): &(usize, usize)| {
+                let own = self.situation.members[id].regions[region];
+                (own.data, own.extra, self.readings[id].extra[region])
+            };
+            let of_lead = users.iter().find(|(id, _)| lead == Some((*id, place))).map(account);
+            let cautious =
+                || users.iter().map(account).reduce(|a, b| (cautious_data(a.0, b.0), a.1.max(b.1), a.2.max(b.2)));
+            let Some((data, class, amount)) = of_lead.or_else(cautious) else { continue };
+            for (id, region) in users {
+                let own = &mut self.situation.members[id].regions[region];
+                (own.data, own.extra, self.readings[id].extra[region]) = (data, class, amount);
+            }
+        }
+    }
+}
+
+/// Of two accounts of a server's data, returns the one that lets the daemon do less with it: what may be a last copy is
+/// not overwritten, what may be another's is not promoted, and what may have clients is not taken for a test.
+fn cautious_data(first: Data, second: Data) -> Data {
+    let by_caution = [Data::AheadOfActive, Data::Foreign, Data::Empty, Data::Service];
+    by_caution.into_iter().find(|data| [first, second].contains(data)).unwrap_or(Data::Tested)
 }
 
 /// How far a unit has moved from one region to another. The first member that needs a fact reads it for all.

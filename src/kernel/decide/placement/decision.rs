@@ -167,12 +167,60 @@ pub(crate) fn failover_objection(member: &ServiceState, choice: Choice) -> Optio
 /// move that is merely stuck loses none.
 fn review(situation: &Situation, choices: &Choices) -> Option<(ServiceId, Ending)> {
     let UnitMove { phase: Phase::Open(id), to } = situation.ongoing? else { return None };
-    let has_written =
-        |member: &ServiceState| member.region_at(to).is_some_and(|target| member[target].extra != Writes::None);
-    let alternatives = if situation.members.iter().any(has_written) { Vec::new() } else { choices.of(situation, id) };
+    let is_written_to = is_written_to(situation, to);
+    let alternatives = if is_written_to { Vec::new() } else { choices.of(situation, id) };
     let lead = situation.member(id);
     let own = ending(lead, lead.current_move()?, &alternatives);
-    Some((id, own.or_else(|| is_other_target_lost(situation, id).then_some(Ending::BetterChoice(ACTIVE)))?))
+    let for_others = || match is_other_target_lost(situation, id) {
+        true => Some(ACTIVE),
+        false if is_written_to => None,
+        false => lead.region_at(way_out_of_other(situation, choices, id)?),
+    };
+    Some((id, own.or_else(|| for_others().map(Ending::BetterChoice))?))
+}
+
+/// Returns a region in which every member could serve, if the run of one that does not lead is in lasting trouble.
+///
+/// Which member leads is chance, so it must not decide whether the unit recovers. The lead's own run may only wait for
+/// the other's, and shows no trouble.
+fn way_out_of_other(situation: &Situation, choices: &Choices, lead: ServiceId) -> Option<UnitRegionId> {
+    let moves = || situation.ids().filter_map(|id| Some((id, situation.member(id).current_move()?)));
+    let is_ordered = situation.member(lead).current_move()?.kind == MoveKind::Ordered;
+    if moves().any(|(_, current)| current.stage == MoveStage::Routed) {
+        return None;
+    }
+    let (id, current) = moves().find(|(id, current)| {
+        *id != lead
+            && matches!(current.progress, MoveProgress::Stuck | MoveProgress::Overdue | MoveProgress::TargetLost)
+    })?;
+    // A member that goes along has an ordered run, whoever has started the move.
+    let current = if is_ordered { current } else { Move { kind: MoveKind::Failover, ..current } };
+    let member = situation.member(id);
+    let better = choices.of(situation, id).into_iter().filter(|other| may_replace(member, current, *other));
+    better.map(|other| member.places[other.region.0]).find(|place| suits_all(situation, *place))
+}
+
+/// True if every member could serve from this place, without a person.
+fn suits_all(situation: &Situation, place: UnitRegionId) -> bool {
+    situation.members.iter().all(|member| {
+        let can_stay =
+            (member[ACTIVE].database.can_serve() || member.is_fenced_by_daemon()) && member.has_clients(ACTIVE);
+        member
+            .region_at(place)
+            .is_some_and(|region| own_choice(member, region).is_affordable() && (region != ACTIVE || can_stay))
+    })
+}
+
+fn is_written_to(situation: &Situation, place: UnitRegionId) -> bool {
+    situation.members.iter().any(|member| member.region_at(place).is_some_and(|own| member[own].extra != Writes::None))
+}
+
+/// True if the unit's move would be given up for a region that suits all members, should its trouble last.
+pub(crate) fn can_turn_back(situation: &Situation) -> bool {
+    let Some(UnitMove { phase: Phase::Open(lead), to }) = situation.ongoing else { return false };
+    situation.member(lead).current_move().is_some_and(|current| current.kind != MoveKind::Ordered)
+        && !is_written_to(situation, to)
+        && situation.by_loss.iter().any(|place| *place != to && suits_all(situation, *place))
 }
 
 /// True if another member has lost a target that the lead does not use, and could still serve where it is.

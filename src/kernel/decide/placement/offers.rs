@@ -6,8 +6,8 @@
 use crate::decide::placement::choices::{Choice, Obstacle};
 use crate::decide::placement::decision::ServiceDecision;
 use crate::decide::placement::service_state::{
-    ACTIVE, Application, Clients, Data, Database, Fitness, MoveProgress, MoveStage, RegionId, ServiceState, Succession,
-    Traffic, Writes,
+    ACTIVE, Application, Data, Database, Fitness, MoveProgress, MoveStage, RegionId, ServiceState, Succession, Traffic,
+    Writes,
 };
 
 /// The region whose databases the clients write to.
@@ -32,8 +32,8 @@ pub(crate) struct Circumstances {
     pub(crate) is_active_full: bool,
     /// True if the active region would not work even without this daemon's fence.
     pub(crate) is_active_likely_to_fail: bool,
-    /// True if another region has taken writes of its own for many times as long as the active one.
-    pub(crate) has_other_written_far_longer: bool,
+    /// True if the target of the move has lost the effect of a step that has ended.
+    pub(crate) has_target_restarted: bool,
 }
 
 /// What comes before the order of the decision.
@@ -41,7 +41,7 @@ pub(crate) struct Circumstances {
 enum Precedence {
     None,
     Region(RegionId),
-    /// Any move within the RPO.
+    /// Any move within the RPO, and any that would work if the cost of staying is unknown.
     Leaving,
 }
 
@@ -51,16 +51,20 @@ pub(crate) fn offered_choices(
     decision: &ServiceDecision,
     circumstances: Circumstances,
 ) -> Vec<Choice> {
-    let precedence = precedence(member, decision, circumstances);
+    let precedence = precedence(circumstances);
     let mut choices = decision.choices.clone();
     choices.retain(|choice| is_advisable(member, circumstances, *choice));
+    let is_no_worse = |choice: Choice| choice.obstacle.is_none() && decision.choice(ACTIVE).loss == Writes::Unknown;
     choices.sort_by_key(|choice| match precedence {
         Precedence::None => false,
         Precedence::Region(first) => choice.region != first,
-        Precedence::Leaving => choice.region == ACTIVE || !choice.is_affordable(),
+        Precedence::Leaving => choice.region == ACTIVE || !(choice.is_affordable() || is_no_worse(*choice)),
     });
     // An order for the target of the present move starts that anew, as a failover.
     let restart = choices.first().and_then(|first| better_target(member, decision, first.region));
+    let needs_restart =
+        member.current_move().filter(|current| circumstances.has_target_restarted && !current.is_ending);
+    let restart = restart.or(needs_restart.filter(|_| choices.is_empty()).map(|current| current.to));
     let restart = restart.map(|target| Choice { obstacle: None, ..decision.choice(target) });
     let has_command = |choice: &Choice| choice.region != ACTIVE || way_to_stay(member, circumstances).is_some();
     restart.into_iter().chain(choices).filter(has_command).collect()
@@ -97,14 +101,10 @@ fn has_copy_ahead(member: &ServiceState) -> bool {
     member.others().any(|id| member[id].data == Data::AheadOfActive)
 }
 
-fn precedence(member: &ServiceState, decision: &ServiceDecision, circumstances: Circumstances) -> Precedence {
+fn precedence(circumstances: Circumstances) -> Precedence {
     match circumstances.serving {
         Serving::From(ACTIVE) | Serving::Nowhere if circumstances.is_active_likely_to_fail => Precedence::Leaving,
         Serving::From(region) | Serving::Probably(region) => Precedence::Region(region),
-        Serving::Nowhere if circumstances.has_other_written_far_longer => Precedence::None,
-        Serving::Nowhere if !has_copy_ahead(member) && is_stay_likeliest(member, decision) => {
-            Precedence::Region(ACTIVE)
-        }
         Serving::Nowhere => Precedence::None,
     }
 }
@@ -146,15 +146,12 @@ fn is_harmless_beside_copy(member: &ServiceState, circumstances: Circumstances, 
     }
 }
 
-/// True if every choice gives up writes, and the active region has the names and only needs a repair. The writes
-/// elsewhere are then less likely to be the clients'.
-fn is_stay_likeliest(member: &ServiceState, decision: &ServiceDecision) -> bool {
-    member.current_move().is_none()
-        && decision.choice(ACTIVE).obstacle.is_none()
-        && member.others().all(|id| member.clients(id) == Clients::AtActive)
-        && member.others().all(|id| member[id].extra <= Writes::WithinRpo || member[id].lacks > Writes::WithinRpo)
-        && !decision.choices.iter().any(|choice| choice.is_affordable())
-        && (member[ACTIVE].database == Database::Writable || member.is_fenced_by_daemon())
+/// True if no database has a claim to stay, and each of several choices gives up more than the RPO. No probe shows whose
+/// writes matter more, so the page recommends none.
+pub(crate) fn needs_comparison(offered: &[Choice], circumstances: Circumstances) -> bool {
+    circumstances.serving == Serving::Nowhere
+        && offered.len() > 1
+        && offered.iter().all(|choice| choice.loss > Writes::WithinRpo)
 }
 
 /// Returns the target of the move, if the choice of `region` would end that move for something worse.
@@ -202,11 +199,8 @@ pub(crate) fn objection_to_retry(
     let helps =
         |other: Choice| other.is_affordable() || (other.obstacle.is_none() && !member[ACTIVE].database.answers());
     let is_other_first = first.is_some_and(|first| first != to && helps(decision.choice(first)));
-    let has_target_failed = if may_have_promoted {
-        member[to].application == Application::Down
-    } else {
-        member[to].database == Database::Down
-    };
+    let has_target_failed =
+        member[to].database == Database::Down || (may_have_promoted && member[to].application == Application::Down);
     if is_stay_best && member.serves(ACTIVE) {
         Some(RetryObjection::ActiveServes)
     } else if is_stay_best && decision.choice(to).obstacle == Some(Obstacle::Router) {

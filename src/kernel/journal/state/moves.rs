@@ -7,10 +7,11 @@ use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{
-    Adjustment, Applied, EffectKind, Hold, IncidentId, JournalEntry, Objectives, Plan, PolicyDecision, ProbeName,
-    Purpose, Requester, RunId, RunKind, RunResult, ScenarioName, ServiceName, StepEnd, StepName, WallTime, Work,
+    Adjustment, Applied, EffectKind, Hold, IncidentId, JournalEntry, Objectives, Phase, Plan, PolicyDecision,
+    ProbeName, Purpose, Requester, RunId, RunKind, RunResult, ScenarioName, ServiceName, StepEnd, StepName, WallTime,
+    Work,
 };
-use crate::plan::moves::{effect, includes_moves, is_move, moves};
+use crate::plan::moves::{effect, includes_moves, interrupts, is_move, moves};
 
 impl RunLedger {
     /// True for a run that makes the active region of its service the primary again.
@@ -230,6 +231,30 @@ impl RunLedger {
             | Purpose::RestoreTraffic
             | Purpose::Resize => false,
         }
+    }
+
+    /// Returns the time at which the run began to take the service from its old region.
+    pub(crate) fn interrupted_at(&self) -> Option<WallTime> {
+        let changed = self.step_indexes().filter(|step| self.may_have_changed(*step));
+        changed.filter(|step| interrupts(&self.plan, &self.plan.steps[*step])).map(|step| self.ready_at(step)).min()
+    }
+
+    /// True while clients wait for the run: it is to end an outage, or the interruption of its own move.
+    pub(crate) fn restores_service(&self) -> bool {
+        let is_awaited_move = || {
+            self.counts()
+                && moves(&self.plan).next().is_some()
+                && (self.has_outage() || self.has_begun_move() || self.interrupted_at().is_some())
+        };
+        self.abort.is_none() && !self.is_recovered() && (self.is_reinstatement() || is_awaited_move())
+    }
+
+    /// Returns the number of attempts of a stopped step that the daemon will try again, if its last try was a single
+    /// call. A step that has run out of time has usually made many.
+    pub(crate) fn refusals(&self, index: StepIndex) -> Option<u32> {
+        let step = &self.steps[index];
+        (self.recheck_phase(index) == Some(Phase::Observe) && step.attempts == step.forgiven + 1)
+            .then_some(step.attempts)
     }
 
     /// True once a fence, a promotion or a traffic change may have taken effect.

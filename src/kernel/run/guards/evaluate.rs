@@ -238,7 +238,7 @@ impl<'a> RunGuards<'a> {
     }
 
     /// Objects to promoting or routing to a side that is down (S6).
-    fn target_down(&self, context: CheckContext) -> Option<Objection> {
+    pub(crate) fn target_down(&self, context: CheckContext) -> Option<Objection> {
         let is_changing = |state: &StepState| matches!(state, StepState::Intended | StepState::Applied(_));
         let applies = match self.gate {
             // A change in progress may restart the target.

@@ -7,7 +7,7 @@ use crate::decide::context::Inputs;
 use crate::decide::placement::advice::conflict_report;
 use crate::decide::placement::observe::assess;
 use crate::decide::placement::observe::servers::{Freshness, Observed};
-use crate::decide::placement::service_state::{ACTIVE, Control, Traffic};
+use crate::decide::placement::service_state::{ACTIVE, Control, Database, Traffic};
 use crate::decide::placement::work::Action;
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::source::{check_overwrite, discards};
@@ -19,7 +19,7 @@ use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{AdjustmentKind, EffectKind, Mode, Now};
+use crate::model::{AdjustmentKind, EffectKind, Mode, Now, Purpose};
 use crate::plan::moves::effect;
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
@@ -107,8 +107,13 @@ fn check_evidence(
     let (member, work) = (&assessment.member, assessment.required_work());
     if run.is_own_reinstatement() {
         let has_no_rival = member.others().all(|other| !member.serves(other));
+        let destinations = member.others().filter(|other| member[*other].traffic == Traffic::Here);
+        let is_name_left = run.purpose == Purpose::RestoreTraffic
+            && destinations.map(|other| member[other].database == Database::Down).min() == Some(true);
         let is_called_for = match work.action {
             Action::LiftFence | Action::RestoreTraffic => true,
+            // The name of a member that has joined its unit still leads to the lost region, and is of no use there.
+            _ if member[ACTIVE].database.can_serve() && has_no_rival && is_name_left => true,
             // Its earlier steps have had their effect.
             _ => member[ACTIVE].database.can_serve() && member[ACTIVE].traffic != Traffic::Elsewhere && has_no_rival,
         };

@@ -8,6 +8,7 @@ use crate::decide::placement::observe::assess;
 use crate::decide::placement::service_state::Writes;
 use crate::detect::detector::Detector;
 use crate::event::EngineEffect;
+use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::{Gate, Importance, JournalEntry, NoticeKind, Now, ProbeName, StopReason};
@@ -130,7 +131,7 @@ pub(crate) fn watch_guards(cx: &mut RunContext<'_>, now: Now, driver: &mut Drive
     if cx.is_suspended(&run.id) {
         return false;
     }
-    let Some((step, gate, context)) = watched_step(run, driver) else { return false };
+    let Some((step, gate, context)) = watched_step(cx.journal.ledger(), run, driver) else { return false };
     let Some(guards) = RunGuards::new(cx.inputs(), now, run, step, gate) else { return false };
     let objection = guards.objection(context);
     let grace = match (&objection, context) {
@@ -153,11 +154,13 @@ pub(crate) fn watch_guards(cx: &mut RunContext<'_>, now: Now, driver: &mut Drive
 }
 
 /// Returns the step whose guards are evaluated now although it is not at its gate.
-fn watched_step(run: &RunLedger, driver: &Driver) -> Option<(StepIndex, Gate, CheckContext)> {
+fn watched_step(ledger: &Ledger, run: &RunLedger, driver: &Driver) -> Option<(StepIndex, Gate, CheckContext)> {
     if let Some((step, stop)) = run.stops.first() {
-        // A stopped planned move must not fence unexpectedly hours later.
+        // A stopped planned move must not fence unexpectedly hours later. A member's must, if the rest of its unit waits
+        // for it.
+        let is_awaited = ledger.lead_of(run).is_some_and(|lead| lead.ended.is_none() && lead.restores_service());
         let is_final = matches!(stop.reason, StopReason::Shortfall | StopReason::PromotedEarlier)
-            || (stop.gate == Gate::BeforeFence && run.purpose.is_manual());
+            || (stop.gate == Gate::BeforeFence && run.purpose.is_manual() && !is_awaited);
         return (!is_final).then_some((*step, stop.gate, CheckContext::Stopped(stop.reason)));
     }
     if !run.has_changes() || driver.steps.iter().any(|activity| activity.gate.is_some()) {

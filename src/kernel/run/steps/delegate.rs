@@ -4,22 +4,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::decide::context::Inputs;
-use crate::decide::placement::observe::run::overrun_time;
 use crate::decide::regions::stored::Direction;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
-use crate::model::{
-    AbortCause, ActionSpec, AdjustmentKind, EffectKind, JournalEntry, Now, RunId, ServiceName, StepEnd, Work,
-};
+use crate::model::{AbortCause, ActionSpec, EffectKind, JournalEntry, Now, RunId, ServiceName, StepEnd};
 use crate::notify::context::Emitter;
-use crate::plan::moves::steps_before;
+use crate::plan::moves::{effect, gates, interrupts, is_same_move, preparations, steps_before};
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
 use crate::run::parameters::ActionFacts;
 use crate::run::state::driver::Driver;
 use crate::run::state::shared::SharedStep;
 use crate::run::steps::end::end_step;
+use crate::run::steps::waits::{
+    awaits_decision, awaits_only_application, free_steps, is_given_up, is_worth_turning_back,
+};
 use crate::wording::endings::AbortReason;
 use crate::wording::steps::StepEvidence;
 
@@ -64,8 +64,8 @@ fn provider(spec: &ActionSpec) -> Option<&str> {
 /// What the runs of units wait for.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Barriers {
-    /// The steps for which another service is still preparing.
-    unprepared: BTreeSet<(RunId, StepIndex)>,
+    /// The steps for which another service is still preparing, each with the run of that service.
+    unprepared: BTreeMap<(RunId, StepIndex), RunId>,
     /// The accompanying runs whose lead has not passed its precheck.
     unconfirmed: BTreeSet<RunId>,
 }
@@ -83,22 +83,46 @@ impl Barriers {
             let routes = driver.shared.iter().filter(|shared| is_route_of_other_member(ledger, run, shared));
             let mut unready =
                 driver.delegated.iter().chain(routes).filter(|own| !run.is_step_ready(own.step)).peekable();
-            if unready.peek().is_some()
-                && can_advance(ledger, driver, run)
-                && !has_only_overdue_checks(inputs, now, driver, run)
-            {
-                barriers.unprepared.extend(unready.map(|shared| shared.with.clone()));
+            if unready.peek().is_none() || !can_advance(ledger, driver, run) {
+                continue;
             }
+            let is_given_up = is_given_up(inputs, now, driver, run);
+            let is_awaited = |own: &&SharedStep| {
+                !is_given_up || !(is_route(run, own.step) || awaits_only_application(ledger, driver, run))
+            };
+            barriers.unprepared.extend(unready.filter(is_awaited).map(|shared| (shared.with.clone(), run.id.clone())));
         }
         let mut units = BTreeMap::<&RunId, Vec<&Driver>>::new();
         for driver in drivers.iter().filter(|driver| ledger.is_active(&driver.run)) {
             let run = &ledger.runs[&driver.run];
-            if run.is_switchover() {
-                units.entry(&ledger.lead_of(run).unwrap_or(run).id).or_default().push(driver);
+            units.entry(&ledger.lead_of(run).unwrap_or(run).id).or_default().push(driver);
+        }
+        for mut unit in units.into_values().filter(|unit| unit.len() > 1) {
+            barriers.hold_routes(inputs, now, &unit);
+            unit.retain(|driver| ledger.runs[&driver.run].is_switchover());
+            if unit.len() > 1 {
+                barriers.hold_interruptions(ledger, &unit);
             }
         }
-        units.values().filter(|unit| unit.len() > 1).for_each(|unit| barriers.hold_interruptions(ledger, unit));
         barriers
+    }
+
+    /// Lets no service send its clients to the target while another has stopped working there, and a region is open in
+    /// which all would work.
+    ///
+    /// The first change of the traffic makes the move final. The unit would leave that member down, and then need a
+    /// second move, where one service with the same parts stops at its gate and goes back.
+    fn hold_routes(&mut self, inputs: Inputs<'_>, now: Now, unit: &[&Driver]) {
+        let runs = || unit.iter().map(|driver| &inputs.ledger.runs[&driver.run]);
+        if !runs().any(RunLedger::has_begun_move) || runs().any(RunLedger::has_routed) {
+            return;
+        }
+        let Some(failing) = runs().find(|run| is_worth_turning_back(inputs, now, run)) else { return };
+        // Its own gate stops the failing run, and pages.
+        for run in runs().filter(|run| run.id != failing.id) {
+            let routes = run.steps_with(EffectKind::Route).filter(|step| awaits_decision(inputs, now, run, *step));
+            self.unprepared.extend(routes.map(|step| ((run.id.clone(), step), failing.id.clone())));
+        }
     }
 
     /// Lets no service of a switchover pause before all are ready to.
@@ -109,25 +133,28 @@ impl Barriers {
         let runs = || unit.iter().map(|driver| &ledger.runs[&driver.run]);
         let is_preparing = |driver: &&Driver| {
             let run = &ledger.runs[&driver.run];
-            let before_fence = steps_before(&run.plan, EffectKind::Fence);
+            let preparations = preparations(&run.plan);
             // A step that waits for another run does not count, because that run may be waiting here.
-            free_steps(ledger, driver, run).any(|step| {
-                before_fence.contains(&run.plan.steps[step].name)
-                    && !interrupts(run, step)
-                    && !self.holds(&run.id, step)
-            })
+            free_steps(ledger, driver, run)
+                .any(|step| preparations.contains(&run.plan.steps[step].name) && !self.holds(&run.id, step))
         };
-        if runs().any(RunLedger::has_begun_move) || !unit.iter().any(is_preparing) {
+        if runs().any(RunLedger::has_begun_move) {
             return;
         }
+        let Some(preparing) = unit.iter().copied().find(is_preparing) else { return };
         for run in runs() {
-            let steps = run.step_indexes().filter(|step| interrupts(run, *step));
-            self.unprepared.extend(steps.map(|step| (run.id.clone(), step)));
+            let steps = run.step_indexes().filter(|step| interrupts(&run.plan, &run.plan.steps[*step]));
+            self.unprepared.extend(steps.map(|step| ((run.id.clone(), step), preparing.run.clone())));
         }
     }
 
     pub(crate) fn holds(&self, run: &RunId, step: StepIndex) -> bool {
-        self.unconfirmed.contains(run) || self.unprepared.contains(&(run.clone(), step))
+        self.unconfirmed.contains(run) || self.awaited(run, step).is_some()
+    }
+
+    /// Returns the run that has yet to prepare for this step.
+    pub(crate) fn awaited(&self, run: &RunId, step: StepIndex) -> Option<&RunId> {
+        self.unprepared.get(&(run.clone(), step))
     }
 }
 
@@ -147,30 +174,61 @@ fn can_advance(ledger: &Ledger, driver: &Driver, run: &RunLedger) -> bool {
     run.abort.is_none() && free_steps(ledger, driver, run).next().is_some()
 }
 
-/// True if a service that is down already only waits for its application to come up, and that is overdue.
+fn is_route(run: &RunLedger, step: StepIndex) -> bool {
+    effect(&run.plan.steps[step]) == Some(EffectKind::Route)
+}
+
+/// Lets each member change a name itself, if the one that was to do so for both is given up.
 ///
-/// The name that it shares with its lead still leads to the old region. Holding that name back does this service no
-/// good, and would keep the others down for as long as one health check fails.
-fn has_only_overdue_checks(inputs: Inputs<'_>, now: Now, driver: &Driver, run: &RunLedger) -> bool {
-    let is_overdue_check = |step: StepIndex| {
-        matches!(run.plan.steps[step].work, Work::VerifyProbe { .. })
-            && now.wall.since(run.ready_at(step)) >= overrun_time(inputs, run, step)
-    };
-    let is_down = run.has_outage() || run.may_have_promoted();
-    is_down && !run.is_switchover() && free_steps(inputs.ledger, driver, run).all(is_overdue_check)
+/// The wait is turned around, so that two runs never change the name at once: the other one takes the result when this
+/// has finished. The journal need not know. After a restart the other run is still given up, or finds that result.
+pub(crate) fn take_over_routes(inputs: Inputs<'_>, now: Now, drivers: &mut [Driver], barriers: &Barriers) {
+    for position in 0..drivers.len() {
+        let Some((edge, owner)) = abandoned_route(inputs, now, drivers, &drivers[position], barriers) else { continue };
+        let (other_step, turned) = (edge.with.1, (drivers[position].run.clone(), edge.step));
+        let earlier = drivers[owner].shared.iter().filter(|shared| shared.step == other_step);
+        let earlier: Vec<_> = earlier.map(|shared| SharedStep { step: edge.step, with: shared.with.clone() }).collect();
+        let driver = &mut drivers[position];
+        if driver.delegated.contains(&edge) {
+            // The lead has waited for these runs and passed this gate in its place.
+            driver.shared.extend(earlier);
+            driver.gates[edge.step] = gates(&inputs.ledger.runs[&driver.run].plan)[edge.step];
+        }
+        driver.delegated.retain(|shared| *shared != edge);
+        driver.shared.retain(|shared| *shared != edge);
+        drivers[owner].shared.push(SharedStep { step: other_step, with: turned });
+    }
 }
 
-fn free_steps(ledger: &Ledger, driver: &Driver, run: &RunLedger) -> impl Iterator<Item = StepIndex> {
-    run.step_indexes().filter(move |step| {
-        !run.steps[*step].is_finished() && run.is_step_ready(*step) && driver.waits_for(ledger, *step).is_none()
+/// Returns a change of the traffic for which this driver is ready, and the position of the driver that will not make it.
+fn abandoned_route(
+    inputs: Inputs<'_>,
+    now: Now,
+    drivers: &[Driver],
+    driver: &Driver,
+    barriers: &Barriers,
+) -> Option<(SharedStep, usize)> {
+    let ledger = inputs.ledger;
+    if !ledger.is_active(&driver.run) {
+        return None;
+    }
+    let run = &ledger.runs[&driver.run];
+    let of_members = driver.shared.iter().filter(|shared| is_route_of_other_member(ledger, run, shared));
+    driver.delegated.iter().chain(of_members).find_map(|edge| {
+        let (other, other_step) = (ledger.runs.get(&edge.with.0)?, edge.with.1);
+        let is_open = is_route(run, edge.step)
+            && run.is_step_ready(edge.step)
+            && !run.steps[edge.step].is_finished()
+            && ledger.is_active(&other.id)
+            && !other.is_step_ready(other_step)
+            // A third member may be on its way.
+            && !barriers.holds(&other.id, other_step);
+        if !is_open || !run.restores_service() {
+            return None;
+        }
+        let owner = drivers.iter().position(|driver| driver.run == other.id)?;
+        is_given_up(inputs, now, &drivers[owner], other).then(|| (edge.clone(), owner))
     })
-}
-
-/// True for a step after which the old region no longer serves.
-fn interrupts(run: &RunLedger, step: StepIndex) -> bool {
-    let step = &run.plan.steps[step];
-    step.work.action().is_some_and(|spec| spec.effect == EffectKind::Fence)
-        || step.terms.adjustment().is_some_and(|adjustment| adjustment.change == AdjustmentKind::Stop)
 }
 
 /// Ends a step with the result that the lead had. Returns false if it has none yet.
@@ -184,6 +242,33 @@ pub(crate) fn take_result(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver
         }
         StepState::Ended(end) => end,
         _ => return false,
+    };
+    end_step(cx, now, driver, index, end);
+    true
+}
+
+/// Ends a change of the traffic that a later run of the unit has taken over and finished. The name holds that run's epoch,
+/// and would refuse this one. Returns false for any other step.
+pub(crate) fn take_result_of_route(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex) -> bool {
+    let (ledger, run) = (cx.journal.ledger(), cx.journal.run(&driver.run));
+    let Some(spec) = run.plan.steps[index].work.action().filter(|spec| spec.effect == EffectKind::Route) else {
+        return false;
+    };
+    let newest_move = |member: &ServiceName| {
+        let moving = ledger.active_run_of(member).filter(|own| !own.is_reprotect());
+        moving.or_else(|| ledger.runs.get(ledger.roles.get(member)?.moved_by.as_ref()?))
+    };
+    let result = |other: &RunLedger| {
+        let is_same =
+            |step: &StepIndex| other.plan.steps[*step].work.action().is_some_and(|own| is_same_move(own, spec));
+        let step = other.steps_with(EffectKind::Route).find(is_same).filter(|step| other.steps[*step].attempts > 0)?;
+        let StepState::Ended(StepEnd::Done { evidence, outputs, .. }) = &other.steps[step].state else { return None };
+        let evidence = StepEvidence::DoneByLead { lead: &other.id, evidence }.to_string();
+        Some(StepEnd::Done { evidence, already: true, outputs: outputs.clone() })
+    };
+    let members = cx.decider.units().group_of(&run.service).iter().filter_map(newest_move);
+    let Some(end) = members.filter(|other| other.epoch > run.epoch && other.abort.is_none()).find_map(result) else {
+        return false;
     };
     end_step(cx, now, driver, index, end);
     true

@@ -12,8 +12,8 @@ use crate::model::indexes::StepIndex;
 use crate::model::response::purpose::DAEMON_ACTOR;
 use crate::model::text::without_output;
 use crate::model::{
-    Applied, DrillVerdict, EffectKind, Importance, JournalEntry, NoticeKind, Now, OnError, Outputs, Phase, RunId,
-    StepEnd, WallTime,
+    Applied, DrillVerdict, EffectKind, Importance, JournalEntry, NoticeKind, Now, OnError, Outputs, Phase, Repeat,
+    RunId, StepEnd, WallTime,
 };
 use crate::notify::context::Emitter;
 use crate::plan::router_check::is_router_check;
@@ -81,7 +81,26 @@ pub(crate) fn fail_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, 
     if is_refused && cancel_managed_switchover(cx, now, driver, index, &reason) {
         return;
     }
-    fail_or_stop(cx, now, driver, index, reason, None);
+    let is_retried = is_refused && may_refusal_pass(cx, driver, index);
+    fail_or_stop(cx, now, driver, index, reason, is_retried.then_some(Phase::Observe));
+}
+
+/// True if a step that was refused is observed and tried again after its page, under the same guards.
+///
+/// A router or a database may refuse for good what it accepts two minutes later, as when a permission is repaired. With
+/// nobody on call, the clients would wait for ever (right.toml: "is tried again"). The refusal has changed nothing, so
+/// another try risks nothing. What the owner has written about a step's errors is kept, and so is a newer epoch, which
+/// means that another run is in charge.
+fn may_refusal_pass(cx: &RunContext<'_>, driver: &Driver, index: StepIndex) -> bool {
+    let run = cx.journal.run(&driver.run);
+    let step = &run.plan.steps[index];
+    let is_of_move = |effect| !matches!(effect, EffectKind::Call | EffectKind::Notify) || is_router_check(step);
+    run.restores_service()
+        && cx.settings.scenario(&run.scenario).is_some_and(|scenario| scenario.declared_direction().is_some())
+        && step.work.action().is_some_and(|spec| is_of_move(spec.effect) && spec.repeat != Repeat::Never)
+        && step.on_error == OnError::Park
+        && step.retry.is_unlimited()
+        && driver.steps[index].newer_epoch().is_none()
 }
 
 /// Ends a switchover that consists of one call, which the provider has refused or dropped. Both sides are as they were,
@@ -192,6 +211,10 @@ fn stop_and_page(
     if cx.commit(now, entry) {
         let id = driver.run.clone();
         let run = cx.journal.run(&id);
+        if driver.steps[index].has_resumed && run.refusals(index) > Some(1) {
+            // The first refusal has paged, and the journal has each.
+            return;
+        }
         let stop = stop_of(cx.inputs(), now, run, driver, index, without_output(&reason));
         let subject =
             RunFact::Stopped { step: &step_title(run, index), stop: &Stop { may_resume: recheck.is_some(), ..stop } }
@@ -302,6 +325,8 @@ pub(crate) fn resume_step(
 ) -> bool {
     let run = driver.run.clone();
     let step = cx.journal.run(&run).plan.steps[index].name.clone();
+    // To try again after a refusal is no news until it works.
+    let is_news = cx.journal.run(&run).refusals(index).is_none();
     let subject = RunFact::Continues { step: &step_title(cx.journal.run(&run), index), reason }.of(&run);
     if !cx.commit(
         now,
@@ -310,6 +335,8 @@ pub(crate) fn resume_step(
         return false;
     }
     driver.steps[index] = Activity::idle();
-    cx.notify_run(now, NoticeKind::RunStarted, Importance::Info, &run, subject);
+    if is_news {
+        cx.notify_run(now, NoticeKind::RunStarted, Importance::Info, &run, subject);
+    }
     true
 }

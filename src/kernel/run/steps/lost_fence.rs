@@ -7,15 +7,14 @@ use crate::decide::context::Inputs;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::regions::stored::Direction;
 use crate::event::EngineEffect;
-use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
-use crate::model::{Now, Phase, Purpose};
+use crate::model::{Now, Phase};
 use crate::run::context::RunContext;
 use crate::run::state::activity::ActivityState;
 use crate::run::state::driver::Driver;
 use crate::run::steps::end::fail_step;
-use crate::run::steps::retry::{FENCE_WAIT, is_best_effort_fence};
+use crate::run::steps::retry::is_best_effort_fence;
 use crate::wording::steps::StepFailure;
 
 /// The time in which a server that has just returned answers the first call.
@@ -56,17 +55,4 @@ fn cannot_arrive(inputs: Inputs<'_>, now: Now, run: &RunLedger, index: StepIndex
     let own_fences = back.and_then(|back| inputs.settings.plan(back.pair.fence.as_ref()?));
     own_fences.is_some_and(|plan| plan.step(&run.plan.steps[index].name).is_some())
         && Observed::new(inputs, now, direction).is_source_out_of_reach()
-}
-
-/// True while the step has to wait for another run's change of the same resource.
-///
-/// A fence that a recovery can do without does not wait long behind one that has not reached the server. The fence of a
-/// returned region tries for minutes, since it has nothing else to do, and the outage would last as long.
-pub(crate) fn is_waiting_for_other_run(ledger: &Ledger, now: Now, driver: &Driver, index: StepIndex) -> bool {
-    let Some((other, other_step)) = driver.waits_for(ledger, index) else { return false };
-    let run = &ledger.runs[&driver.run];
-    let is_unanswered = matches!(other.purpose, Purpose::TwoPrimaries { .. })
-        && other.steps[other_step].attempts == 0
-        && now.wall.since(other.ready_at(other_step)) >= FENCE_WAIT;
-    !(is_unanswered && is_best_effort_fence(run, index))
 }

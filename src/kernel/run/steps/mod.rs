@@ -10,3 +10,4 @@ pub(crate) mod lost_fence;
 pub(crate) mod optional;
 pub(crate) mod outcome;
 pub(crate) mod retry;
+pub(crate) mod waits;

@@ -22,6 +22,8 @@ use crate::wording::stops::Resumption;
 
 /// Interval between checks of a stopped step's target, and the time limit of each.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// The interval grows with each refusal, up to this.
+const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(60);
 /// An action gives up on a silent target up to this long before its deadline, so that it can still say why.
 const EARLY_RETURN: Duration = Duration::from_millis(150);
 /// A run older than this resumes only on an operator's command.
@@ -270,7 +272,10 @@ pub(crate) fn recheck_target(cx: &mut RunContext<'_>, now: Now, driver: &mut Dri
             activity.deadline = Some(now.mono + RECHECK_INTERVAL + run.plan.steps[index].estimate.get());
             dispatch_call(cx, now, driver, index, phase);
         }
-        (Some(_), _) => activity.state = ActivityState::Backoff { until: now.mono + RECHECK_INTERVAL },
+        (Some(_), _) => {
+            let wait = RECHECK_INTERVAL.saturating_mul(run.refusals(index).unwrap_or(1)).min(MAX_RETRY_INTERVAL);
+            activity.state = ActivityState::Backoff { until: now.mono + wait };
+        }
     }
 }
 

@@ -13,7 +13,7 @@ use crate::run::state::activity::Activity;
 /// Minimum time that a step waits for a target that may be in the lost region.
 const MIN_WAIT: Duration = Duration::from_secs(5);
 /// The time that a best-effort fence waits for a first response at most, and that it gets to finish at least.
-pub(super) const FENCE_WAIT: Duration = Duration::from_secs(10);
+const FENCE_WAIT: Duration = Duration::from_secs(10);
 /// The time that a move waits for a database that its service can do without. A resize then takes over.
 const OPTIONAL_PART_WAIT: Duration = Duration::from_secs(10);
 

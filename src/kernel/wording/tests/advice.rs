@@ -38,8 +38,10 @@ fn every_advice() {
         reprotect_first(None),
         reprotect_first(Some(Cost::UpTo { holders: vec!["west".into()], span: MINUTES })),
         Suggestion::RaiseMode,
+        Suggestion::EndPause,
         Suggestion::EndReadOnly,
         Suggestion::LookFirst { service: "shop".into() },
+        Suggestion::Compare { service: "shop".into() },
         Suggestion::Explain { label: "shop".into() },
     ];
     let goals = [Goal::Stay, Goal::Move, Goal::MoveAndOverwriteRecord];

@@ -31,6 +31,7 @@ fn every_ending() {
         EpochRaised,
         RestartedWritable { region: target },
         OtherStandbyFirst { region: target },
+        RecoveryFirst { service: &"shop".into() },
     ];
     let streams = Hold::ReplicaStreams { standby: "shop-db-west".into(), primary: "shop-db-east".into(), heard: NOW };
     let prechecks = [

@@ -1,17 +1,15 @@
 //! Reads what only the choices for people depend on. That takes time, so it is done for a page and not for each decision.
 
 use crate::decide::context::Inputs;
-use crate::decide::placement::amount::Amount;
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::fences::{fencing_move, only_makes_read_only};
+use crate::decide::placement::observe::parts::has_target_restarted;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::serving::serving;
 use crate::decide::placement::offers::Circumstances;
 use crate::decide::placement::service_state::{ACTIVE, Data, Database, RegionId, Replication};
 use crate::decide::regions::source::check_source;
 use crate::model::Now;
-
-const FAR_LONGER: u32 = 4;
 
 pub(crate) fn circumstances(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Circumstances {
     Circumstances {
@@ -20,15 +18,7 @@ pub(crate) fn circumstances(inputs: Inputs<'_>, now: Now, assessment: &Assessmen
         is_copy_being_overwritten: is_fuller_copy_being_overwritten(inputs, assessment),
         is_active_full: Observed::new(inputs, now, assessment.direction(ACTIVE)).is_source_full(),
         is_active_likely_to_fail: is_active_likely_to_fail(inputs, now, assessment),
-        has_other_written_far_longer: assessment.member.others().any(|id| has_written_far_longer(assessment, id)),
-    }
-}
-
-/// A copy under test is written to beside the active region, so both have writes of about the same time.
-fn has_written_far_longer(assessment: &Assessment<'_>, id: RegionId) -> bool {
-    match (assessment.amount_only_in(id, ACTIVE), assessment.amount_only_in(ACTIVE, id)) {
-        (Amount::UpTo(other), Amount::UpTo(active)) => other > active.saturating_mul(FAR_LONGER),
-        _ => false,
+        has_target_restarted: assessment.directions.iter().any(|own| has_target_restarted(inputs, now, *own)),
     }
 }
 

@@ -96,22 +96,32 @@ pub(crate) fn unproven_benefit(inputs: Inputs<'_>, now: Now, index: ScenarioInde
     let incident = inputs.ledger.open_incident(&direction.scenario.name)?;
     if !is_application_failure(inputs, now, direction, incident)
         || is_standby_healthy(inputs, now, direction)
-        || follows_failed_switchover(inputs, direction, incident)
+        || follows_failed_move(inputs, direction, incident)
     {
         return None;
     }
     Some(UnprovenBenefit { active: direction.pair.from.clone(), standby: direction.pair.to.clone() })
 }
 
-/// True if the outage is what a planned move from the direction's `to` has left behind. The rest of the unit has arrived,
-/// so that move could not be undone. The application worked there until we stopped it, which speaks for the way back.
-fn follows_failed_switchover(inputs: Inputs<'_>, direction: Direction<'_>, incident: &Incident) -> bool {
-    let Some(way_here) = direction.reversed(inputs.settings, inputs) else { return false };
+/// True if the outage is what a move has left behind. The rest of the unit has arrived, so that move could not be given up
+/// for another region, as that of one service would have been.
+///
+/// After a planned move, the application worked in the old region until we stopped it, which speaks for the way back.
+/// After a failover, it has never worked here, and each other region gets its one try.
+fn follows_failed_move(inputs: Inputs<'_>, direction: Direction<'_>, incident: &Incident) -> bool {
+    let way_here = |run: &RunLedger| {
+        Direction::named(inputs.settings, inputs, &run.scenario)
+            .filter(|way| way.service() == direction.service() && way.pair.to == direction.pair.from)
+    };
     let runs = inputs.ledger.runs.newest(None);
     let mut recent = runs.take_while(|run| incident.opened.since(run.started) <= direction.scenario.rto.get());
-    recent
-        .find(|run| run.scenario == way_here.scenario.name && run.is_planned_switchover())
-        .is_some_and(|run| run.is_superseded() && run.may_have_promoted())
+    recent.find(|run| !run.is_reinstatement() && run.may_have_promoted() && way_here(run).is_some()).is_some_and(
+        |run| {
+            let is_way_back = way_here(&run).is_some_and(|way| way.pair.from == direction.pair.to);
+            run.is_superseded()
+                && if run.is_switchover() { run.is_planned_switchover() && is_way_back } else { !is_way_back }
+        },
+    )
 }
 
 /// Returns the time at which the standby's application recovered, if it failed during the same outage and the databases

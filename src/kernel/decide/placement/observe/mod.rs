@@ -124,9 +124,16 @@ impl<'a> Assessment<'a> {
         if pairs.len() > 1 { pairs.iter().filter_map(amount).collect() } else { Vec::new() }
     }
 
-    /// Returns the most that the choice of a region gives up of any other's writes.
+    /// Returns the most that the choice of a region gives up of any other's writes. A third region may have all that the
+    /// active one wrote before it became a primary, and its own writes besides.
     pub(crate) fn loss(&self, region: RegionId) -> Amount {
-        self.member.all().map(|holder| self.amount_only_in(holder, region)).max().unwrap_or(Amount::None)
+        let clients = self.member.others().filter(|holder| self.member[*holder].data != Data::Tested);
+        let since = clients.map(|holder| self.amount_only_in(holder, region)).max().unwrap_or(Amount::None);
+        let most = self.member.all().map(|holder| self.amount_only_in(holder, region)).max().unwrap_or(Amount::None);
+        match (self.amount_only_in(ACTIVE, region), since) {
+            (Amount::UpTo(before), Amount::UpTo(since)) => most.max(Amount::UpTo(before.saturating_add(since))),
+            _ => most,
+        }
     }
 }
 

@@ -161,6 +161,12 @@ impl<'a> Names<'a> {
         })
     }
 
+    /// Returns the last time at which the names that lead to the direction's `to` were all seen to lead elsewhere.
+    pub(super) fn led_elsewhere_at(self) -> Option<MonoTime> {
+        let here = self.probes_in(&self.direction.pair.to).filter(|probe| probe.role() == Some(Role::Primary));
+        here.filter_map(|probe| probe.replica_at).min()
+    }
+
     /// True if a name sends no client to the direction's `from`.
     pub(crate) fn has_any_left(self) -> bool {
         self.parts.names.iter().any(|name| self.read(name, &self.direction.pair.from) == Traffic::Elsewhere)

@@ -50,12 +50,21 @@ fn processes_where<'a>(
 ) -> Vec<&'a Process> {
     let Some(first) = directions.first() else { return Vec::new() };
     let is_stopped = |process: &&Process| {
-        let runs_in = |region| runs(inputs, now, first.service(), process, region);
+        let runs_in = |region: &RegionName| runs(inputs, now, first.service(), process, region);
+        let is_clear =
+            |other: &Direction<'_>| runs_in(&other.pair.to) != Truth::True || is_under_test(inputs, now, *other);
         process.serves_clients
             && counts_as_stopped(runs_in(&first.pair.from))
-            && (!process.is_active_only || directions.iter().all(|other| runs_in(&other.pair.to) != Truth::True))
+            && (!process.is_active_only || directions.iter().all(is_clear))
     };
     inputs.decider.parts().of(first.service()).processes.iter().filter(is_stopped).collect()
+}
+
+/// True if what runs in the direction's `to` belongs to a test: it has a copy of the databases, and no name leads there.
+/// Such a process has run beside that of production all along, and is no reason to leave that stopped.
+fn is_under_test(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    direction.is_test_copy(inputs.ledger)
+        && Observed::new(inputs, now, direction).traffic(&direction.pair.to) == Traffic::Elsewhere
 }
 
 /// True if a process that clients need is stopped in the direction's `from`, wherever else it runs.
@@ -63,6 +72,25 @@ pub(crate) fn lacks_process(inputs: Inputs<'_>, now: Now, direction: Direction<'
     let (service, region) = (direction.service(), &direction.pair.from);
     let mut processes = inputs.decider.parts().of(service).processes.iter();
     processes.any(|process| process.serves_clients && runs(inputs, now, service, process, region) == Truth::False)
+}
+
+/// True if the target of a move has lost what the run had done there, as by a reboot: its promoted database is held, or
+/// its started process is stopped. A run repeats no step that has ended, so only a new one can finish the move.
+pub(crate) fn has_target_restarted(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    let Some(run) = direction.active_move(inputs.ledger) else { return false };
+    let (service, to) = (direction.service(), &direction.pair.to);
+    let is_stopped_again = |process: &Process| {
+        let started = run.step_index(&process.start_step).filter(|step| run.is_done(*step));
+        let started_at = started.and_then(|step| run.steps[step].changed).map(|at| now.mono_of(at));
+        let read_at = process.probes.get(to).and_then(|probe| inputs.monitor.detector(probe)?.facts_at);
+        process.serves_clients
+            && started_at.is_some()
+            && read_at > started_at
+            && runs(inputs, now, service, process, to) == Truth::False
+    };
+    run.promotions().all(|step| run.is_done(step))
+        && (Observed::new(inputs, now, direction).target() == Database::Fenced
+            || inputs.decider.parts().of(service).processes.iter().any(is_stopped_again))
 }
 
 /// Returns a process that must run in one region at a time, and runs in the direction's `to`, while `in_active` says
@@ -125,7 +153,9 @@ pub(super) fn repair(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>],
     let is_alone = |process: &&Process| {
         let is_clear = |other: &Direction<'_>| {
             let is_given_up = other.pending(inputs.ledger).is_some_and(|pending| pending.failover.is_some());
-            is_given_up || runs(inputs, now, service, process, &other.pair.to) == Truth::False
+            is_given_up
+                || is_under_test(inputs, now, *other)
+                || runs(inputs, now, service, process, &other.pair.to) == Truth::False
         };
         !process.is_active_only || directions.iter().all(is_clear)
     };

@@ -10,7 +10,7 @@ use crate::decide::placement::observe::parts::{lacks_process, machines};
 use crate::decide::placement::observe::progress::{arrived_member, progress};
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::service_state::{
-    Machines, Move, MoveKind, MoveProgress, MoveStage, RegionId, Router, Run, Traffic,
+    Database, Machines, Move, MoveKind, MoveProgress, MoveStage, RegionId, Router, Run, Traffic,
 };
 use crate::decide::placement::situation::{Phase, ServiceId};
 use crate::decide::policy::{decide_by, plan_duration};
@@ -26,7 +26,6 @@ use crate::model::{
     self, AdjustmentKind, Applied, EffectKind, Gate, GuardStop, Now, ProbeName, Purpose, StepEnd, StopReason, Truth,
     WallTime, Work,
 };
-use crate::plan::parts::stops_application;
 use crate::plan::router_check::is_router_check;
 use crate::plan::{longest_ttl, ttl_of_step};
 
@@ -123,18 +122,6 @@ pub(crate) fn overrun_time(inputs: Inputs<'_>, run: &RunLedger, index: StepIndex
     estimate + estimate.max(MIN_PATIENCE_WITH_CALL) + ttl.unwrap_or_default()
 }
 
-/// Returns the time at which a move began to take the service from its old region. Without a database, that is the stop
-/// of its application.
-pub(crate) fn interrupted_at(run: &RunLedger) -> Option<WallTime> {
-    let is_stop = |step: &StepIndex| {
-        run.plan.steps[*step].terms.adjustment().is_some_and(|adjustment| adjustment.change == AdjustmentKind::Stop)
-            && stops_application(&run.plan)
-    };
-    let interruptions =
-        run.steps_with(EffectKind::Fence).chain(run.promotions()).chain(run.step_indexes().filter(is_stop));
-    interruptions.filter(|step| run.may_have_changed(*step)).map(|step| run.ready_at(step)).min()
-}
-
 #[derive(Clone, Copy)]
 struct Watch<'a> {
     inputs: Inputs<'a>,
@@ -152,29 +139,36 @@ impl<'a> Watch<'a> {
             _ if run.purpose.is_manual() => MoveKind::Ordered,
             _ => MoveKind::Failover,
         };
+        let progress = self.progress();
         Move {
             to,
             kind,
             stage: self.stage(),
-            progress: self.progress(),
+            progress,
             is_ending: run.abort.is_some(),
             is_source_lost: self.observed().is_source_lost() && (!run.has_begun_move() || self.has_overdue_fence()),
             is_acceptance_outdated: self.is_acceptance_outdated(),
             awaits_router_check: self.open_steps().any(|step| is_router_check(&run.plan.steps[step])),
             has_unfinished_fence: self.has_unfinished_fence(),
             has_stopped_workloads: run.has_resized(&AdjustmentKind::Stop.in_region(&self.direction.pair.from))
-                || self.has_source_only_rebooted(),
+                || self.has_source_only_rebooted(progress),
         }
     }
 
-    /// True if the move cannot reach its target or the router, and the machines that it leaves are back without their
-    /// processes. That is as if it had stopped them, and a start there ends the outage.
-    fn has_source_only_rebooted(self) -> bool {
-        let Self { inputs, now, direction, .. } = self;
+    /// True if the move cannot finish, and the machines that it leaves are back without their processes. That is as if it
+    /// had stopped them, and a start there ends the outage.
+    fn has_source_only_rebooted(self, progress: MoveProgress) -> bool {
+        let Self { inputs, now, direction, run } = self;
         let machines_in = |region| machines(inputs, now, direction, region);
-        machines_in(&direction.pair.from) == Machines::Answer
-            && lacks_process(inputs, now, direction)
-            && (machines_in(&direction.pair.to) == Machines::Silent || self.router_failing_for().is_some())
+        let is_back = machines_in(&direction.pair.from) == Machines::Answer
+            || (run.replication.iter().any(|evidence| evidence.down_since.is_some())
+                && matches!(self.observed().source(), Database::Writable | Database::Fenced));
+        let cannot_finish = || {
+            matches!(progress, MoveProgress::Stuck | MoveProgress::Overdue | MoveProgress::TargetLost)
+                || machines_in(&direction.pair.to) == Machines::Silent
+                || self.router_failing_for().is_some()
+        };
+        is_back && lacks_process(inputs, now, direction) && cannot_finish()
     }
 
     fn is_acceptance_outdated(self) -> bool {
@@ -270,7 +264,7 @@ impl<'a> Watch<'a> {
         // An operator who has moved a healthy service is asked, not overruled.
         let is_operators_choice = matches!(run.purpose, Purpose::Manual { .. }) && run.incident.is_none();
         let is_overtaken = run.may_have_promoted() && stops().any(|stop| stop.reason == StopReason::StrandedWrites);
-        if self.is_target_lost() || (is_stopped && is_unfit()) {
+        if self.is_target_lost() || ((is_stopped || self.has_long_idle_route()) && is_unfit()) {
             MoveProgress::TargetLost
         } else if run.is_switchover() && !run.may_have_promoted() && has_source_died(inputs, now, direction, run) {
             MoveProgress::SourceLost
@@ -351,6 +345,16 @@ impl<'a> Watch<'a> {
         self.open_steps().filter(is_failing).map(|step| self.open_for(step)).max()
     }
 
+    /// True if a member has long been ready for a change of the traffic that its lead holds back. No gate of its own
+    /// stops that step.
+    fn has_long_idle_route(self) -> bool {
+        let run = self.run;
+        let is_idle = |step: &StepIndex| run.steps[*step].state == StepState::Pending && run.is_step_ready(*step);
+        let mut routes = run.steps_with(EffectKind::Route).filter(is_idle);
+        self.inputs.ledger.lead_of(run).is_some_and(|lead| !lead.has_routed())
+            && routes.any(|step| self.open_for(step) >= self.patience(MIN_PATIENCE))
+    }
+
     /// True if a guard or a failure has stopped a step for long enough.
     fn has_long_stop(self) -> bool {
         let run = self.run;
@@ -358,7 +362,9 @@ impl<'a> Watch<'a> {
         stopped.any(|step| {
             let has_failed = run.guard_stop(step).is_none_or(is_for_failed_fence);
             let patience = self.patience(if has_failed { MIN_PATIENCE_WITH_STEP } else { MIN_PATIENCE });
-            !self.is_for_person(step) && run.steps[step].changed.is_some_and(|at| self.now.wall.since(at) >= patience)
+            // A step that is refused again and again has been stopped all the while.
+            let since = if run.refusals(step) > Some(1) { Some(run.ready_at(step)) } else { run.steps[step].changed };
+            !self.is_for_person(step) && since.is_some_and(|at| self.now.wall.since(at) >= patience)
         })
     }
 
@@ -392,7 +398,7 @@ impl<'a> Watch<'a> {
     /// Returns the time since which clients have not been served: that of the outage, or of the move's own interruption.
     fn down_since(self) -> Option<WallTime> {
         let run = self.run;
-        if run.has_outage() { Some(run.outage_start) } else { interrupted_at(run) }
+        if run.has_outage() { Some(run.outage_start) } else { run.interrupted_at() }
     }
 
     /// True if a fence has taken twice its estimate. Until then, a silent server may be the fence's own effect.

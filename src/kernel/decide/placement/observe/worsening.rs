@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::placement::observe::fault::outage_start;
-use crate::decide::placement::observe::run::interrupted_at;
 use crate::decide::regions::stored::{Direction, open_incident};
 use crate::detect::detector::Detector;
 use crate::journal::queries::has_active_run;
@@ -31,7 +30,7 @@ fn awaits_person(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, inciden
     // may have been served until this part failed.
     if let Some(run) = inputs.ledger.active_run_of(direction.service()).filter(|run| !run.is_reprotect()) {
         let age = now.wall.since(run.started);
-        let is_held_up = run.counts() && interrupted_at(run).is_none() && age > MAX_PREPARATION;
+        let is_held_up = run.counts() && run.interrupted_at().is_none() && age > MAX_PREPARATION;
         return run.is_parked() || run.paused.is_some() || is_held_up || age > run.rto.get();
     }
     is_refused(inputs.ledger, incident)

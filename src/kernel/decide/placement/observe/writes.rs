@@ -232,10 +232,13 @@ impl Meter<'_> {
             return Amount::None;
         };
         let unnoticed = self.observed.names().probes().map(|probe| probe.settings.interval.get()).max();
-        match target.log_history.writes_since(self.now.mono_of(seen).minus(unnoticed.unwrap_or_default())) {
+        let since = self.now.mono_of(seen).minus(unnoticed.unwrap_or_default());
+        // The clients may have been sent back while the server was out of reach, long before it was seen to take writes.
+        let sent_back = self.observed.names().led_elsewhere_at().unwrap_or(since);
+        match target.log_history.writes_since(since) {
             _ if target.log_history.is_empty() => Amount::Unknown,
             (0, _) => Amount::None,
-            (_, span) => Amount::UpTo(span),
+            (_, span) => Amount::UpTo(span + since.since(sent_back)),
         }
     }
 

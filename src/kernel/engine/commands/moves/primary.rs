@@ -6,7 +6,7 @@ use crate::decide::placement::advice::{advise, cost_of, failover_command};
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::choices::Obstacle;
 use crate::decide::placement::observe::fences::fencing_move;
-use crate::decide::placement::observe::parts::processes_to_start;
+use crate::decide::placement::observe::parts::{has_target_restarted, processes_to_start};
 use crate::decide::placement::observe::progress::arrived_member;
 use crate::decide::placement::observe::servers::{Observed, missing_databases};
 use crate::decide::placement::observe::{Assessment, assess};
@@ -204,10 +204,8 @@ pub(crate) fn check_order(
     let run = inputs.ledger.active_run_of(service);
     let is_on_its_way = member.current_move().zip(run).is_some_and(|(current, run)| {
         let is_failover = matches!(current.kind, MoveKind::Failover | MoveKind::Ordered);
-        // A target that has restarted since needs its promotion again.
-        let is_held = member[region].database == Database::Fenced && run.promotions().all(|step| run.is_done(step));
         current.to == region
-            && !is_held
+            && !has_target_restarted(inputs, now, direction)
             && current.progress == MoveProgress::Advancing
             && (is_failover || current.stage >= MoveStage::Promoted)
             && run.abort.is_none()

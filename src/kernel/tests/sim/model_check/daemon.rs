@@ -482,12 +482,12 @@ impl Daemon {
         let member = self.member(world, omitted);
         // This world has no disks, and its reprotects need no command and no time.
         let circumstances = Circumstances {
-            has_other_written_far_longer: false,
             serving: Serving::Nowhere,
             has_region_to_rejoin: false,
             is_copy_being_overwritten: false,
             is_active_full: false,
             is_active_likely_to_fail: false,
+            has_target_restarted: false,
         };
         let offered = offered_choices(&member, &for_service(&member), circumstances);
         Some(self.order()[offered.first()?.region.0])
