@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::readiness::{Check, check_access};
 use crate::patroni::client::config::DynamicConfig;
-use crate::patroni::client::snapshot::Snapshot;
+use crate::patroni::client::snapshot::{Member, Snapshot};
 use crate::patroni::client::{Client, MEMBER_TIMEOUT};
 use crate::patroni::settings::PatroniPromote;
 use crate::postgres::actions::verify_write::{ConnectParams, prove_writable};
@@ -29,6 +29,10 @@ const FENCE_IN_FILE_QUERY: &str = "SELECT EXISTS (SELECT FROM pg_settings WHERE 
 const LOAD_TIME: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const LEFTOVER_FENCE: &str = "its leader has kept the setting of a fence that was lifted";
+/// The time that a new leader gets to name a synchronous standby: Patroni's default `loop_wait`, and a margin.
+const SYNCHRONOUS_WAIT: Duration = Duration::from_secs(12);
+const SYNCHRONOUS_POLL_INTERVAL: Duration = Duration::from_millis(500);
+const LEADER_LOST: &str = "its leader was lost before it had a synchronous standby, so Patroni promotes no member";
 
 /// Promotes a standby cluster.
 pub(crate) struct Promote {
@@ -83,6 +87,31 @@ impl Promote {
         false
     }
 
+    /// Returns the member that a failover promotes itself, because the new leader has died before it had a synchronous
+    /// standby. The traffic has not moved yet, and the run checks afterwards that this member has what the standby had.
+    fn successor<'s>(&self, snapshot: &'s Snapshot) -> Option<&'s Member> {
+        let is_leaderless =
+            snapshot.leader().is_none() && !snapshot.config.is_standby() && !snapshot.config.is_paused();
+        if self.params.resume && is_leaderless { snapshot.asynchronous_candidates().first().copied() } else { None }
+    }
+
+    /// Gives the new leader of a failover a moment to name a synchronous standby. Until it has one, Patroni could not
+    /// replace it, and once the run has ended nobody else would.
+    async fn await_synchronous_standby(
+        &self,
+        context: &ActionContext,
+        mut snapshot: Snapshot,
+    ) -> ActionResult<Snapshot> {
+        let give_up = call_deadline(context, SYNCHRONOUS_WAIT);
+        while self.params.resume && Instant::now() < give_up && !snapshot.asynchronous_candidates().is_empty() {
+            let Some(leader) = snapshot.leader() else { break };
+            let _best_effort = self.client.wake(&leader.api, Instant::now() + SYNCHRONOUS_POLL_INTERVAL).await;
+            tokio::time::sleep(SYNCHRONOUS_POLL_INTERVAL).await;
+            snapshot = self.client.read(call_deadline(context, READ_TIMEOUT)).await?;
+        }
+        Ok(snapshot)
+    }
+
     /// True if the leader limits the WAL that a slot holds back. A promotion does not wait for the answer for long.
     async fn has_bounded_slots(&self, snapshot: &Snapshot, deadline: Instant) -> bool {
         let deadline = deadline.min(Instant::now() + MEMBER_TIMEOUT);
@@ -120,6 +149,10 @@ impl TryAction for Promote {
                 if snapshot.config.is_standby() { "it is a standby cluster" } else { "it is fenced or paused" };
             return Ok(Observed::NotDone { evidence: evidence.into(), before: Value::Null });
         }
+        if self.successor(&snapshot).is_some() {
+            context.check_epoch("the cluster", snapshot.config.epoch())?;
+            return Ok(Observed::NotDone { evidence: LEADER_LOST.into(), before: Value::Null });
+        }
         Ok(match self.has_primary(&snapshot, deadline).await? {
             true if self.has_leftover_fence(&snapshot, Duration::ZERO, deadline).await => {
                 context.check_epoch("the cluster", snapshot.config.epoch())?;
@@ -133,6 +166,11 @@ impl TryAction for Promote {
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, READ_TIMEOUT);
         let snapshot = self.client.read(deadline).await?;
+        if let Some(member) = self.successor(&snapshot) {
+            context.check_epoch("the cluster", snapshot.config.epoch())?;
+            self.client.fail_over_to(context, member).await?;
+            return Ok(Applied::Accepted { evidence: format!("Patroni accepted {} as the new leader", member.name) });
+        }
         let mut config = self.desired_config(&snapshot, deadline).await?;
         if !self.params.slots.is_empty() && self.has_bounded_slots(&snapshot, deadline).await {
             self.params.slots.iter().for_each(|slot| config.add_slot(slot));
@@ -156,6 +194,14 @@ impl TryAction for Promote {
         if snapshot.config.is_standby() {
             return Ok(Verified::Lost { reason: "it is a standby cluster".into() });
         }
+        let snapshot = match self.has_primary(&snapshot, deadline).await? {
+            true => self.await_synchronous_standby(context, snapshot).await?,
+            false => snapshot,
+        };
+        if self.successor(&snapshot).is_some() {
+            return Ok(Verified::Lost { reason: LEADER_LOST.into() });
+        }
+        let deadline = call_deadline(context, READ_TIMEOUT);
         // Another member than the former standby leader may lead now.
         let has_primary = self.has_primary(&snapshot, deadline).await?;
         let leader = match snapshot.leader() {

@@ -87,6 +87,12 @@ impl DynamicConfig {
         parse_bool(mode) == Some(true) || mode.as_str().is_some_and(|mode| mode.eq_ignore_ascii_case("quorum"))
     }
 
+    /// Returns the bytes that the owner lets a member lack when it is promoted.
+    pub(crate) fn maximum_lag_on_failover(&self) -> u64 {
+        const PATRONIS_DEFAULT: u64 = 1 << 20;
+        self.0["maximum_lag_on_failover"].as_u64().unwrap_or(PATRONIS_DEFAULT)
+    }
+
     /// True if commits wait also while there is no synchronous standby.
     pub(crate) fn is_strictly_synchronous(&self) -> bool {
         self.is_synchronous() && parse_bool(&self.0["synchronous_mode_strict"]) == Some(true)

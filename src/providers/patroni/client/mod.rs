@@ -172,6 +172,14 @@ impl Client {
         Ok(())
     }
 
+    /// Makes a member the leader of a cluster that has none.
+    pub(crate) async fn fail_over_to(&self, context: &ActionContext, member: &Member) -> ActionResult<()> {
+        let (body, deadline) = (json!({ "candidate": member.name }), call_deadline(context, WRITE_TIMEOUT));
+        let permit = context.acquire_permit()?;
+        permit.send(self.send(Method::POST, member.api.as_str(), "/failover", Some(&body), deadline)).await?;
+        Ok(())
+    }
+
     /// Has a member replace its data with a copy of its leader's.
     pub(crate) async fn reinitialize(&self, context: &ActionContext, member: &Member) -> ActionResult<()> {
         let (body, deadline) = (json!({ "force": false }), call_deadline(context, WRITE_TIMEOUT));

@@ -22,6 +22,10 @@ pub(crate) struct Member {
     pub(crate) is_leader: bool,
     /// The state of its server, such as `running` or `creating replica`.
     pub(crate) state: String,
+    /// True if Patroni may promote it in synchronous mode. Only the REST API reports this and `lag`.
+    pub(crate) is_synchronous: bool,
+    /// The bytes that it lacks of what the leader last reported.
+    pub(crate) lag: Option<u64>,
 }
 
 impl Member {
@@ -34,6 +38,8 @@ impl Member {
             port: port.unwrap_or(DEFAULT_PORT),
             is_leader,
             state: one_line(text("state")),
+            is_synchronous: matches!(text("role"), "sync_standby" | "quorum_standby"),
+            lag: record["lag"].as_u64(),
         }
     }
 
@@ -80,6 +86,18 @@ pub(crate) struct Snapshot {
 impl Snapshot {
     pub(crate) fn leader(&self) -> Option<&Member> {
         self.members.iter().find(|member| member.is_leader)
+    }
+
+    /// Returns the members that could lead, if the cluster is in synchronous mode and none of them is a synchronous
+    /// standby. Patroni then promotes none by itself. The smallest lag comes first.
+    pub(crate) fn asynchronous_candidates(&self) -> Vec<&Member> {
+        if !self.config.is_synchronous() || self.members.iter().any(|member| member.is_synchronous) {
+            return Vec::new();
+        }
+        let is_close = |member: &&Member| member.lag.is_some_and(|lag| lag <= self.config.maximum_lag_on_failover());
+        let mut members = Vec::from_iter(self.members.iter().filter(|member| !member.is_leader).filter(is_close));
+        members.sort_by_key(|member| member.lag);
+        members
     }
 }
 
