@@ -24,6 +24,7 @@ use crate::postgres::backup::tools::server_programs;
 use crate::postgres::client::owner::Owner;
 use crate::postgres::client::{Session, connect};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, run_blocking, single_output};
+use crate::sdk::action::progress::report;
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::config::SecretText;
 use crate::sdk::failure::one_line;
@@ -43,6 +44,8 @@ use model::{Applied, Aspect, Finding, Observed, StepName, Verified, parse_time};
 const SCRIPT: &str = include_str!("recover.sh");
 /// The time for which a copy may outlast its step if no daemon ever ends it.
 const MAX_LIFETIME: Duration = Duration::from_hours(72);
+/// The time for which a restore waits for the room that another copy has.
+const MAX_REMOVAL: Duration = Duration::from_mins(2);
 const MAX_LOG_BYTES: u64 = 4 << 20;
 
 /// The copy is thrown away, so it needs no durability. Its log gets no errors of statements, which may quote rows. The
@@ -153,6 +156,20 @@ impl RestoreCopy {
                 "{shown} has {free} MiB free, and a copy needs about {needed} MiB: make room, or change `directory`"
             )
         })
+    }
+
+    /// Like [`Self::lack_of_room`]. A test that has given way to this run may still be removing its copy.
+    async fn wait_for_room(&self, bytes: u64, deadline: Instant) -> Result<Option<String>, Failure> {
+        let patience = Instant::now() + MAX_REMOVAL;
+        loop {
+            let (action, has_other) = (self.clone(), LocalCopies::of(&self.clients).has_any_in(&self.params.directory));
+            let problem = run_blocking(deadline, move || action.lack_of_room(bytes)).await?;
+            if problem.is_none() || !has_other || Instant::now() >= patience {
+                return Ok(problem);
+            }
+            report("waiting until another copy is removed");
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
     }
 
     fn settings(&self, copy: &LocalCopy, time: Timestamp) -> String {
@@ -299,6 +316,10 @@ fn explain_failure(tail: &[String]) -> String {
         if line.contains(TABLESPACES) {
             return "a tablespace was created or dropped since the base backup: take a new one".to_owned();
         }
+        if line.contains("is not a child of this server's history") {
+            return "the base backup is of a history that the server has left, as after a recovery to an earlier time: take a new one"
+                .to_owned();
+        }
         let message = line.split_once("FATAL:").map_or(line.as_str(), |(_, message)| message);
         let is_short = message.contains("before configured recovery target");
         return one_line(&format!("{}{message}", if is_short { "the WAL archive ends too early:" } else { "" }));
@@ -371,8 +392,7 @@ impl TryAction for RestoreCopy {
         if survey.is_standby {
             return Err(ActionError::refused("the live server is a standby, and cannot complete the archive"));
         }
-        let (action, bytes) = (self.clone(), survey.bytes);
-        if let Some(problem) = run_blocking(deadline, move || action.lack_of_room(bytes)).await? {
+        if let Some(problem) = self.wait_for_room(survey.bytes, deadline).await? {
             return Err(ActionError::refused(problem));
         }
         // An earlier time may be in the archive all the same, which the recovery finds out.
@@ -485,6 +505,10 @@ mod tests {
         assert!(explain(&short).starts_with("the WAL archive ends too early: recovery ended"));
         let tool = ["INFO: begin", "ERROR: [075]: no backup set found", "INFO: end", "ERROR: pgbackrest ended with 75"];
         assert!(explain(&tool).starts_with("ERROR: [075]: no backup set found"));
+        assert!(
+            explain(&["FATAL:  requested timeline 2 is not a child of this server's history"])
+                .ends_with("take a new one")
+        );
         assert_eq!(explain(&[]), "");
     }
 }

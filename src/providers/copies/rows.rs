@@ -13,7 +13,7 @@ use crate::postgres::backup::rows::differences::{Difference, compare};
 use crate::postgres::backup::tools::server_programs;
 use crate::postgres::client::connect_to_copy;
 use crate::postgres::{PostgresRestoreRows, RowMode};
-use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only, single_output};
+use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, single_output};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use model::text::with_output;
@@ -37,7 +37,8 @@ impl CompareRows {
         let mut all = compare(&copy, &live, (&names, condition), call_deadline(context, Duration::MAX)).await?;
         if *must_differ && !all.iter().any(Difference::has_loss) {
             let reason = "no row is missing or changed since that time: is it from before the damage?";
-            return Ok(Verified::Failed { reason: reason.into() });
+            let reason = all.iter().find_map(Difference::describe_lost_columns).unwrap_or_else(|| reason.into());
+            return Ok(Verified::Failed { reason });
         }
         let compared = all.len();
         all.retain(|difference| !names.is_empty() || !difference.is_none());
@@ -53,10 +54,6 @@ impl CompareRows {
 impl TryAction for CompareRows {
     async fn try_observe(&self, _context: &ActionContext) -> ActionResult<Observed> {
         Ok(Observed::InProgress { evidence: "comparing the rows of both databases".into() })
-    }
-
-    async fn try_apply(&self, _context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        Ok(refuse_read_only())
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {

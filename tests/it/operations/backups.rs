@@ -118,6 +118,8 @@ async fn tests_leave_nothing_and_rows_return_before_and_after_a_move() -> Result
     assert_eq!(store.west.value(COUNTS).await?, "101 5");
     shop.run_ok(&[&orders[..], &["--overwrite"]].concat()).await?;
     assert_eq!(store.west.value(COUNTS).await?, "101 0");
+    store.west.sql("ALTER TABLE orders DROP COLUMN total").await?;
+    assert_contains(&shop.run_ok(&restore).await?, &["public.orders lacks the column total"]);
     store.wait_until_nothing_is_left().await
 }
 

@@ -5,10 +5,10 @@ use serde_json::{Value, json};
 
 use super::restore::Fixture;
 use super::sql::psql;
-use crate::actions::{expect_done, expect_refused};
+use crate::actions::{WAIT_TIMEOUT, expect_done, expect_refused};
 use fleet::child::command;
-use fleet::merged;
 use fleet::servers::postgres::bin_dir;
+use fleet::{eventually, merged};
 
 const SCHEMA: &str = r#"
     CREATE SCHEMA eu;
@@ -18,7 +18,9 @@ const SCHEMA: &str = r#"
     CREATE TABLE eu.orders_new PARTITION OF orders DEFAULT;
     CREATE INDEX ON orders (tenant);
     CREATE TABLE payments (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, paid int REFERENCES orders ON DELETE CASCADE);
-    CREATE TABLE eu.payments AS SELECT 1 AS id UNION ALL SELECT 1;
+    GRANT USAGE ON SCHEMA eu TO clerk;
+    CREATE TYPE eu.state AS ENUM ('open', 'it''s paid');
+    CREATE TABLE eu.payments AS SELECT 1 AS id, '{open}'::eu.state[] AS states, '{}'::json AS note FROM generate_series(1, 2);
     CREATE FUNCTION add_tax() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN new.price = new.price * 1.19; RETURN new; END';
     CREATE TRIGGER add_tax BEFORE INSERT OR UPDATE ON orders FOR EACH ROW EXECUTE FUNCTION add_tax();
     ALTER TABLE orders ENABLE ROW LEVEL SECURITY;
@@ -99,6 +101,42 @@ async fn only_matching_rows_return_and_newer_ones_stay() -> Result<()> {
     load.args(["-XAtq", "-d", &live, "-f"]).arg(fixture.replaced_file()?);
     let output = load.args(["-c", "SELECT count(*), max(price) FROM replaced_orders"]).output()?;
     assert_eq!(String::from_utf8(output.stdout)?.trim(), "40|0");
+    Ok(())
+}
+
+#[tokio::test]
+async fn table_without_a_key_gets_its_rows_and_a_warning() -> Result<()> {
+    let (fixture, live) = with_copy().await?;
+    psql(&live, "DELETE FROM eu.payments WHERE ctid = '(0,1)'")?;
+    let params = from_copy(&fixture, json!({ "tables": ["eu.payments"] }));
+    let (_file, mut step) = fixture.action("restore_rows", &live, params)?;
+    step.run().await?;
+    let observed = format!("{:?}", step.observe().await);
+    ensure!(observed.contains("1 inserted") && observed.contains("has no primary key"), "{observed}");
+    ensure_as_before(&fixture)
+}
+
+#[tokio::test]
+async fn client_that_writes_in_another_order_causes_no_deadlock() -> Result<()> {
+    let (fixture, live) = with_copy().await?;
+    psql(&live, "DELETE FROM orders WHERE id <= 20")?;
+    // It has the second table, and asks for the first once the restore waits.
+    let transaction = "BEGIN; LOCK payments IN ROW EXCLUSIVE MODE; \
+        DO 'BEGIN WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted) LOOP PERFORM pg_sleep(0.01); END LOOP; END'; \
+        LOCK orders IN ROW EXCLUSIVE MODE; COMMIT";
+    let url = live.clone();
+    let client =
+        tokio::task::spawn_blocking(move || psql(&url, &format!("SET statement_timeout = '60s'; {transaction}")));
+    eventually(WAIT_TIMEOUT, "the client's lock", async || {
+        ensure!(psql(&live, "SELECT count(*) FROM pg_locks WHERE relation = 'payments'::regclass")? != "0");
+        Ok(())
+    })
+    .await?;
+    let params = from_copy(&fixture, json!({ "tables": ["orders", "public.payments"] }));
+    let (_file, mut step) = fixture.action("restore_rows", &live, params)?;
+    let applied = format!("{:?}", step.apply().await);
+    client.await??;
+    assert_eq!(psql(&live, "SELECT count(*) FROM orders")?, "100", "{applied}");
     Ok(())
 }
 

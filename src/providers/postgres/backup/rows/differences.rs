@@ -25,14 +25,25 @@ pub(crate) struct Difference {
     pub(crate) changed: u64,
     /// The rows that only the live table has. They are not counted under a condition, which only the copy evaluates.
     new: Option<u64>,
+    /// The columns that only the copy has.
+    lost_columns: Vec<String>,
+    has_key: bool,
 }
 
 impl Difference {
     pub(crate) fn is_none(&self) -> bool {
-        !self.has_loss() && self.new.unwrap_or_default() == 0
+        !self.has_loss() && self.lost_columns.is_empty() && self.new.unwrap_or_default() == 0
     }
 
-    /// True if the copy has something that the live database lacks.
+    /// Says how a dropped column gets its values back. A restore changes no table that exists.
+    pub(crate) fn describe_lost_columns(&self) -> Option<String> {
+        let columns = self.lost_columns.join(", ");
+        (!columns.is_empty()).then(|| {
+            format!("{} lacks the column {columns}: add it again, and then restore with --overwrite", self.table)
+        })
+    }
+
+    /// True if the copy has rows or values that a restore would bring back.
     pub(crate) fn has_loss(&self) -> bool {
         self.is_dropped || self.missing > 0 || self.changed > 0
     }
@@ -45,7 +56,15 @@ impl fmt::Display for Difference {
             return write!(f, "{table}: dropped, {missing} missing");
         }
         write!(f, "{table}: {missing} missing, {changed} changed")?;
-        self.new.map_or(Ok(()), |new| write!(f, ", {new} new"))
+        if let Some(new) = self.new {
+            write!(f, ", {new} new")?;
+        }
+        if !self.has_key && *missing > 0 && self.new != Some(0) {
+            f.write_str(
+                " (WARNING: without a primary key, an updated row counts as missing, and would be there twice)",
+            )?;
+        }
+        self.describe_lost_columns().map_or(Ok(()), |text| write!(f, " ({text})"))
     }
 }
 
@@ -102,12 +121,23 @@ async fn compare_table(
     let live_tree = fetch_tree(live, table, deadline).await?;
     if live_tree.is_empty() {
         let missing = copy.query_count(&format!("SELECT count(*) FROM {old_rows}"), deadline).await?;
-        return Ok(Difference { table: table.to_owned(), is_dropped: true, missing, changed: 0, new: None });
+        let (table, lost_columns) = (table.to_owned(), Vec::new());
+        return Ok(Difference {
+            table,
+            is_dropped: true,
+            missing,
+            changed: 0,
+            new: None,
+            lost_columns,
+            has_key: false,
+        });
     }
     let (mut columns, old) = (fetch_columns(live, table, deadline).await?, fetch_columns(copy, table, deadline).await?);
     let is_in_copy = |column: &Column| old.iter().any(|own| own.sql == column.sql);
     let has_key =
         columns.iter().any(|column| column.is_key) && columns.iter().all(|column| !column.is_key || is_in_copy(column));
+    let is_lost = |name: &&String| columns.iter().all(|column| column.sql != **name);
+    let lost_columns = old.iter().map(|column| &column.sql).filter(is_lost).cloned().collect();
     columns.retain(is_in_copy);
     let hash = |only_key: bool| {
         let names = columns.iter().filter(|column| column.is_key || !only_key).map(|column| column.sql.as_str());
@@ -139,5 +169,5 @@ async fn compare_table(
         return Err(Failure::refused("postgres: an answer of an unexpected form"));
     };
     let new = if condition.is_none() { Some(new) } else { None };
-    Ok(Difference { table: table.to_owned(), is_dropped: false, missing, changed, new })
+    Ok(Difference { table: table.to_owned(), is_dropped: false, missing, changed, new, lost_columns, has_key })
 }

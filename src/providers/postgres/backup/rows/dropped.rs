@@ -17,6 +17,8 @@ const FOREIGN_KEY_VIOLATION: &str = "23503";
 /// The definitions that are missing in the live database.
 #[derive(Default)]
 pub(super) struct Dropped {
+    /// The schemas and types, which the staged rows need too.
+    pub(super) before_staging: String,
     pub(super) before_rows: String,
     /// Indexes, triggers and policies.
     after_rows: String,
@@ -38,14 +40,13 @@ impl Dropped {
     pub(super) async fn read(
         tools: &Tools<'_>,
         copy: &Session,
+        live: &Session,
         tables: &[&Relation],
         partitions: &[&Relation],
     ) -> Result<Self, Failure> {
-        let mut dropped = Self::default();
         let all = [tables, partitions].concat();
-        for schema in all.iter().map(|table| quote_identifier(&table.schema)).collect::<BTreeSet<_>>() {
-            dropped.before_rows.push_str(&format!("CREATE SCHEMA IF NOT EXISTS {schema};\n"));
-        }
+        let before_staging = missing_schemas_and_types(copy, live, &all, tools.deadline).await?;
+        let mut dropped = Self { before_staging, ..Self::default() };
         if !tables.is_empty() {
             dropped.before_rows.push_str(&dump_section(tools, tables, "pre-data").await?);
             dropped.after_rows = dump_section(tools, tables, "post-data").await?;
@@ -112,6 +113,56 @@ impl ForeignKey {
             result => result.map(|_| None),
         }
     }
+}
+
+#[derive(Deserialize)]
+struct ColumnType {
+    name: String,
+    schema: String,
+    /// Only an enum has one.
+    definition: Option<String>,
+}
+
+/// Returns the statements that create the schemas and enums which the tables need, and which the live database has lost.
+async fn missing_schemas_and_types(
+    copy: &Session,
+    live: &Session,
+    tables: &[&Relation],
+    deadline: Instant,
+) -> Result<String, Failure> {
+    let sql = format!(
+        "SELECT t.oid::regtype::text AS name, nspname AS schema,
+            CASE typtype WHEN 'e' THEN format('CREATE TYPE %1$s AS ENUM (%2$s); ALTER TYPE %1$s OWNER TO %3$s;', t.oid::regtype,
+                (SELECT string_agg(quote_literal(enumlabel), ', ' ORDER BY enumsortorder) FROM pg_enum WHERE enumtypid = t.oid),
+                typowner::regrole) END AS definition
+         FROM pg_type t JOIN pg_namespace n ON n.oid = typnamespace WHERE nspname <> 'pg_catalog'
+            AND ARRAY[t.oid, typarray] && ARRAY(SELECT atttypid FROM pg_attribute WHERE attrelid = ANY ({}) AND attnum > 0
+                AND NOT attisdropped) AND NOT EXISTS (SELECT FROM pg_type element WHERE element.typarray = t.oid)",
+        relation_array(tables.iter().map(|table| &table.sql))
+    );
+    let mut schemas: BTreeSet<String> = tables.iter().map(|table| table.schema.clone()).collect();
+    let (mut statements, mut types) = (String::new(), String::new());
+    for ColumnType { name, schema, definition } in copy.query_all(&sql, deadline).await? {
+        if live.query(&format!("SELECT WHERE to_regtype({}) IS NULL", quote_literal(&name)), deadline).await?.returned
+            > 0
+        {
+            let refusal = || Failure::refused(format!("the type {name} was dropped too: create it, and restore again"));
+            types.push_str(&definition.ok_or_else(refusal)?);
+            schemas.insert(schema);
+        }
+    }
+    for schema in schemas {
+        let own = format!("FROM pg_namespace WHERE nspname = {}", quote_literal(&schema));
+        if live.query(&format!("SELECT {own}"), deadline).await?.returned == 0 {
+            let sql = format!(
+                "SELECT format('CREATE SCHEMA %I AUTHORIZATION %s; %s', nspname, nspowner::regrole,
+                    (SELECT string_agg(format('GRANT %s ON SCHEMA %I TO %s;', privilege_type, nspname,
+                        CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END), ' ') FROM aclexplode(nspacl))) {own}"
+            );
+            statements.push_str(&copy.query_value(&sql, deadline).await?);
+        }
+    }
+    Ok(statements + &types)
 }
 
 /// Returns the statements of one section, without foreign keys, commands of `psql` and session settings.

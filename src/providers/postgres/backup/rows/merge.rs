@@ -89,14 +89,21 @@ impl Merge {
             let (targets, values) = (self.updatable(""), self.updatable("s."));
             format!("UPDATE {own_rows} l SET ({targets}) = ROW({values}) FROM {staged} s WHERE {pairs}")
         });
-        let only_new = match (self.has_key(), self.mode) {
-            (true, _) => format!("WHERE NOT EXISTS (SELECT FROM {own_rows} l WHERE {})", self.same_key()),
-            (false, RowMode::Replace) => String::new(),
-            (false, _) => format!("EXCEPT ALL SELECT {columns} FROM {own_rows}"),
+        let missing = match (self.has_key(), self.mode) {
+            (true, _) => format!("{staged} s WHERE NOT EXISTS (SELECT FROM {own_rows} l WHERE {})", self.same_key()),
+            (false, RowMode::Replace) => staged.clone(),
+            // This is `EXCEPT ALL` by text, since not every type has `=`.
+            (false, _) => {
+                let numbered = format!(
+                    "ROW({columns})::text AS failoverd_text, row_number() OVER (PARTITION BY ROW({columns})::text) AS failoverd_number"
+                );
+                format!(
+                    "(SELECT {columns}, {numbered} FROM {staged}) s WHERE NOT EXISTS (SELECT FROM (SELECT {numbered} FROM {own_rows}) l \
+                     WHERE l.failoverd_text = s.failoverd_text AND l.failoverd_number = s.failoverd_number)"
+                )
+            }
         };
-        let insert = format!(
-            "INSERT INTO {table} ({columns}) OVERRIDING SYSTEM VALUE SELECT {columns} FROM {staged} s {only_new}"
-        );
+        let insert = format!("INSERT INTO {table} ({columns}) OVERRIDING SYSTEM VALUE SELECT {columns} FROM {missing}");
         [delete, update, Some(insert)]
             .map(|change| change.map_or_else(|| "SELECT WHERE false".into(), |change| format!("{change} RETURNING 1")))
     }

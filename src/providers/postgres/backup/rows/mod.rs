@@ -7,6 +7,7 @@ mod catalog;
 pub(crate) mod differences;
 mod dropped;
 mod large_objects;
+mod locks;
 mod merge;
 mod reader;
 
@@ -169,7 +170,7 @@ impl<'a> Transfer<'a> {
                 }
             }
         }
-        let dropped = Dropped::read(tools, copy, &whole, &partitions).await?;
+        let dropped = Dropped::read(tools, copy, live, &whole, &partitions).await?;
         let sequences = fetch_sequences(copy, &all_relations(&tables), deadline).await?;
         copy.query("RESET search_path", deadline).await?;
         Ok(Self { request, tables, sequences, dropped })
@@ -232,6 +233,7 @@ impl<'a> Transfer<'a> {
             reader.query(&begin, deadline).await?;
         }
         live.query(&format!("BEGIN ISOLATION LEVEL READ COMMITTED; {settings}"), deadline).await?;
+        live.query(&self.dropped.before_staging, deadline).await?;
         match &confined {
             Some((reader, condition)) => self.stage(reader, &live, Some(condition), deadline).await?,
             None => self.stage(&copy, &live, None, deadline).await?,
@@ -243,7 +245,7 @@ impl<'a> Transfer<'a> {
         live.query("SET lock_timeout = '5s'; SET idle_in_transaction_session_timeout = '60s'", deadline).await?;
         live.query(&self.dropped.before_rows, deadline).await?;
         let names: Vec<&str> = self.tables.iter().map(|table| table.merge.table.as_str()).collect();
-        live.query(&format!("LOCK {} IN SHARE ROW EXCLUSIVE MODE", names.join(", ")), deadline).await?;
+        locks::stop_writes(&live, names, deadline).await?;
         let saved = self.save_replaced(&live, deadline).await?;
         let counts = self.merge(&live, deadline).await?;
         // A summary is cut off, and these matter most.
@@ -263,6 +265,9 @@ impl<'a> Transfer<'a> {
         for (table, [deleted, changed, inserted]) in self.tables.iter().zip(counts) {
             let (name, created) = (&table.merge.table, if table.is_dropped { "created, " } else { "" });
             notes.push(format!("{name}: {created}{inserted} inserted, {changed} changed, {deleted} deleted"));
+            if inserted > 0 && !table.merge.has_key() && table.merge.mode == RowMode::Missing {
+                notes.push(format!("{name} has no primary key, so a row that was updated since is there twice now"));
+            }
             notes.extend(table.lost_columns.iter().map(|column| format!("{name} still lacks the column {column}")));
         }
         let summary = format!("{}; from {}", notes.join("; "), self.request.source);
