@@ -109,7 +109,7 @@ async fn table_without_a_key_gets_its_rows_and_a_warning() -> Result<()> {
     let (fixture, live) = with_copy().await?;
     psql(&live, "DELETE FROM eu.payments WHERE ctid = '(0,1)'")?;
     let params = from_copy(&fixture, json!({ "tables": ["eu.payments"] }));
-    let (_file, mut step) = fixture.action("restore_rows", &live, params)?;
+    let (_file, step) = fixture.action("restore_rows", &live, params)?;
     step.run().await?;
     let observed = format!("{:?}", step.observe().await);
     ensure!(observed.contains("1 inserted") && observed.contains("has no primary key"), "{observed}");
@@ -133,7 +133,7 @@ async fn client_that_writes_in_another_order_causes_no_deadlock() -> Result<()> 
     })
     .await?;
     let params = from_copy(&fixture, json!({ "tables": ["orders", "public.payments"] }));
-    let (_file, mut step) = fixture.action("restore_rows", &live, params)?;
+    let (_file, step) = fixture.action("restore_rows", &live, params)?;
     let applied = format!("{:?}", step.apply().await);
     client.await??;
     assert_eq!(psql(&live, "SELECT count(*) FROM orders")?, "100", "{applied}");
