@@ -176,6 +176,10 @@ async fn fetch_commands(server: &mut MultiplexedConnection, deadline: Instant) -
 }
 
 fn setting((name, value): (&String, &String)) -> Option<Property> {
+    // Its path may differ, and local clients need one.
+    if name == "unixsocket" && !value.is_empty() {
+        return Some(Property::present(name.to_owned()));
+    }
     if name == "port" || BY_NATURE.iter().any(|part| name.contains(part)) {
         return None;
     }

@@ -134,7 +134,10 @@ fn parse_sessions(list: &str, own_id: &str) -> Sessions {
     };
     let is_monitor = |line: &str| {
         let command = field(line, "cmd").and_then(|command| command.split('|').next());
-        command.is_some_and(|command| MONITORING.contains(&command))
+        // Another daemon subscribes to one channel, its mark, and as our user.
+        let is_of_daemon =
+            || field(line, "user") == own.as_ref().map(|own| own.user.as_str()) && field(line, "sub") == Some("1");
+        command.is_some_and(|command| MONITORING.contains(&command) && (command != "subscribe" || is_of_daemon()))
             || field(line, "name").is_some_and(|name| name.starts_with("sentinel-"))
     };
     let mut only_monitors = BTreeMap::new();
@@ -204,6 +207,7 @@ mod tests {
         let list = "id=1 addr=10.0.0.9:1 laddr=10.0.0.1:6379 flags=N cmd=client|list user=default\n\
             id=2 addr=10.0.0.7:1 laddr=10.0.0.1:6379 flags=N cmd=get user=web\n\
             id=3 addr=10.0.0.1:1 laddr=10.0.0.1:6379 flags=N cmd=info user=east\n\
+            id=5 addr=10.0.0.8:1 laddr=10.0.0.1:6379 flags=P sub=1 cmd=subscribe user=listener\n\
             id=4 addr=10.0.1.1:1 laddr=10.0.0.1:6379 flags=S cmd=replconf user=job";
         let Sessions { clients: seen, monitors, .. } = parse_sessions(list, "1");
         assert!(matches!(&monitors[..], [only] if only.user == "east"), "{monitors:?}");

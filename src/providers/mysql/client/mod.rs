@@ -24,7 +24,7 @@ use crate::sdk::prober::distance;
 use crate::sdk::traits::{ActionContext, ActionResult};
 use address::{Address, SslMode};
 use error::ClientError;
-use row::Row;
+pub(crate) use row::Row;
 
 /// Delay before the next address of a host is tried.
 const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);

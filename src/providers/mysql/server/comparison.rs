@@ -29,7 +29,8 @@ pub(crate) async fn compare(
     let seen = remember(clients, url, present.clients.clone(), replica.deadline).await;
     let refusals = logins::objections(primary, replica, &seen).await;
     findings.extend(comparison.findings_of("the accounts, which take `GRANT SELECT ON mysql.*`,", refusals));
-    findings.extend(present.beside_standby(&comparison));
+    let monitors = logins::fetch_monitors(primary).await.unwrap_or_default();
+    findings.extend(present.with_remembered(&seen, &monitors).beside_standby(&comparison));
 
     let (own, other) = tokio::join!(certificate::fetch(primary), certificate::fetch(replica));
     let certificates = own.and_then(|primary| Ok(Certificates { primary, standby: other? }));

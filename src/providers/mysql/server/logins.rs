@@ -5,7 +5,7 @@
 use std::net::IpAddr;
 
 use super::grants::Grants;
-use crate::mysql::client::Session;
+use crate::mysql::client::{Row, Session};
 use crate::sdk::failure::Failure;
 use crate::sdk::readiness::description::Objection;
 use crate::sdk::readiness::logins::{Admission, Client, Mismatch, Network, Origin, Site, admission};
@@ -20,6 +20,8 @@ const ACCOUNTS: &str = "SELECT *, SHA2(authentication_string, 256) AS digest FRO
 /// MariaDB keeps the lock of an account here.
 const LOCKED: &str =
     "SELECT CONCAT(user, '@', host) FROM mysql.global_priv WHERE priv LIKE '%\"account_locked\":true%'";
+/// The local users that the server's packages and images make, with a password for each machine.
+const OF_THE_MACHINE: [&str; 3] = ["root", "debian-sys-maint", "healthcheck"];
 /// The plugin whose hashes have no salt, so that two of them differ only if the passwords do.
 const UNSALTED: &str = "mysql_native_password";
 
@@ -34,7 +36,6 @@ struct Account {
     /// What it requires of TLS.
     tls: String,
     is_locked: bool,
-    /// It may see all sessions, and has no global right to write.
     is_monitor: bool,
     is_administrator: bool,
 }
@@ -144,7 +145,7 @@ impl ServerAccounts {
                 digest: row.text("digest").to_owned(),
                 rights: grants.effective(user, host),
                 tls: row.text("ssl_type").to_owned(),
-                is_monitor: row.text("process_priv") == "Y" && row.text("insert_priv") != "Y",
+                is_monitor: is_monitor(row),
                 is_administrator: row.text("super_priv") == "Y",
                 is_locked: row.text("account_locked") == "Y"
                     || row.text("password_expired") == "Y"
@@ -179,6 +180,17 @@ pub(crate) async fn fetch_clients(primary: &mut Session) -> Result<Vec<Client>, 
     Ok(clients)
 }
 
+/// Returns the users that only monitor the server.
+pub(crate) async fn fetch_monitors(primary: &mut Session) -> Result<Vec<String>, Failure> {
+    let rows = primary.query(ACCOUNTS).await?;
+    Ok(rows.iter().filter(|row| is_monitor(row)).map(|row| row.text("user").to_owned()).collect())
+}
+
+/// True for an account that may see all sessions, and has no global right to write.
+fn is_monitor(account: &Row) -> bool {
+    account.text("process_priv") == "Y" && account.text("insert_priv") != "Y"
+}
+
 /// Returns what speaks against the standby's admitting the clients that were `seen`, and the primary's other logins.
 pub(crate) async fn objections(
     primary: &mut Session,
@@ -199,7 +211,11 @@ fn compare(primary: &ServerAccounts, standby: &ServerAccounts, seen: &[Client]) 
         let own = primary.account_for(user, origin)?;
         match admission(origin, (&primary.site, &standby.site), |origin| standby.account_for(user, origin)) {
             // Each machine may have a password of its own for a local account. That is usual for these two kinds.
-            Admission::By(other) if !own.is_remote() && !other.is_remote() && own.is_administrator => None,
+            Admission::By(other)
+                if !own.is_remote() && !other.is_remote() && OF_THE_MACHINE.contains(&user.as_str()) =>
+            {
+                None
+            }
             Admission::By(other) if !own.is_remote() && !other.is_remote() && own.is_monitor => {
                 other.rights_objection(own)
             }
@@ -305,6 +321,7 @@ mod tests {
             (&local, "localhost a write", "localhost a read", Some("rights of web")),
             (&local, "localhost a write", "localhost b write", Some("password of web")),
             (&local, "localhost a process", "localhost b process", None),
+            (&local, "localhost a super", "localhost b super", Some("password of web")),
             (&None, "localhost a write", "", Some("login web")),
             (&None, "localhost a write", "localhost a read", Some("rights of web")),
             (&None, "localhost a super", "", None),

@@ -60,7 +60,8 @@ impl ServerPair<'_> {
             "ssl_cert_file, which takes a superuser,",
             certificates,
         ));
-        findings.extend(present.beside_standby(&comparison));
+        let monitors = logins::fetch_monitors(primary, deadline).await.unwrap_or_default();
+        findings.extend(present.with_remembered(&seen, &monitors).beside_standby(&comparison));
         findings.extend(comparison.findings(own, other));
         findings.extend(hosts);
         Ok(findings)

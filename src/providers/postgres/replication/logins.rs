@@ -15,14 +15,15 @@ use crate::sdk::readiness::logins::{Admission, Client, Mismatch, Network, Origin
 const SERVER: &str = "SELECT host(inet_server_addr()) AS address, current_setting('ssl')::bool AS has_tls";
 /// The sessions of others, without those that copy the whole server. `is_own_role` marks the daemon's role.
 const SESSIONS: &str = "SELECT DISTINCT usename AS role, datname AS database, host(client_addr) AS address, \
-    coalesce(ssl, false) AS uses_tls, usename = session_user AS is_own_role, \
-    NOT rolsuper AND pg_has_role(usesysid, 'pg_monitor', 'MEMBER') AS is_monitor \
-    FROM pg_stat_activity JOIN pg_roles ON pg_roles.oid = usesysid LEFT JOIN pg_stat_ssl USING (pid) \
+    coalesce(ssl, false) AS uses_tls, usename = session_user AS is_own_role \
+    FROM pg_stat_activity LEFT JOIN pg_stat_ssl USING (pid) \
     WHERE client_port IS NOT NULL AND usename IS NOT NULL AND datname IS NOT NULL \
-    AND application_name !~ '^failoverd' AND pid <> pg_backend_pid() LIMIT 5000";
+    AND application_name !~ '^(failoverd|Patroni|pg_rewind)' AND pid <> pg_backend_pid() LIMIT 5000";
+const MONITORS: &str =
+    "SELECT rolname::text FROM pg_roles WHERE NOT rolsuper AND pg_has_role(oid, 'pg_monitor', 'MEMBER')";
 /// The roles that can log in.
 const ROLES: &str = "SELECT rolname AS name, rolpassword IS NOT NULL AND coalesce(rolvaliduntil > now(), true) AS has_password, \
-    coalesce(rolpassword LIKE 'SCRAM-%', false) AS has_scram, \
+    coalesce(rolpassword LIKE 'SCRAM-%', false) AS has_scram, rolreplication OR rolsuper AS can_replicate, \
     NOT rolsuper AND pg_has_role(oid, 'pg_monitor', 'MEMBER') AS is_monitor \
     FROM pg_authid WHERE rolcanlogin AND rolconnlimit <> 0";
 /// The rules in their order, with groups and patterns replaced by the names that they match. The options may hold a
@@ -37,7 +38,7 @@ const RULES: &str = "SELECT type AS kind, address, netmask, auth_method AS metho
         ELSE false END) AS users, \
     database || ARRAY(SELECT datname::text FROM pg_database, unnest(database) AS what \
         WHERE CASE left(what, 1) WHEN '/' THEN datname ~ substr(what, 2) ELSE false END) AS databases \
-    FROM pg_hba_file_rules WHERE error IS NULL AND database <> '{replication}'";
+    FROM pg_hba_file_rules WHERE error IS NULL";
 /// The files that the server has not loaded as they are now. The views show the files, and not what is in force. A file
 /// with an invalid rule is not loaded at all.
 const UNLOADED: &str = "SELECT setting FROM pg_settings \
@@ -47,6 +48,8 @@ const UNLOADED: &str = "SELECT setting FROM pg_settings \
     THEN (pg_stat_file(setting, true)).modification > pg_conf_load_time() END";
 const DATABASES: &str = "SELECT datname::text FROM pg_database WHERE datallowconn AND NOT datistemplate \
     ORDER BY oid DESC LIMIT 50";
+/// The word of `pg_hba.conf` for physical replication, which `all` does not cover.
+const REPLICATION: &str = "replication";
 /// The methods that ask for the password which the server stores.
 const BY_PASSWORD: [&str; 3] = ["scram-sha-256", "md5", "password"];
 
@@ -63,7 +66,6 @@ struct SessionRow {
     address: Option<String>,
     uses_tls: bool,
     is_own_role: bool,
-    is_monitor: bool,
 }
 
 #[derive(Deserialize)]
@@ -71,6 +73,7 @@ struct Role {
     name: String,
     has_password: bool,
     has_scram: bool,
+    can_replicate: bool,
     is_monitor: bool,
 }
 
@@ -128,11 +131,27 @@ struct LoginRules {
     site: Site,
     has_tls: bool,
     rules: Vec<Rule>,
+    /// The rules for physical replication, which backup tools use too.
+    replication: Vec<Rule>,
 }
 
 impl LoginRules {
-    fn new(address: Option<IpAddr>, has_tls: bool, rules: Vec<Rule>) -> Self {
-        Self { site: Site { address, networks: rules.iter().filter_map(Rule::network).collect() }, has_tls, rules }
+    fn new(address: Option<IpAddr>, has_tls: bool, mut rules: Vec<Rule>) -> Self {
+        let replication =
+            rules.iter().filter(|rule| rule.databases.iter().any(|name| name == REPLICATION)).cloned().collect();
+        rules.retain(|rule| rule.databases != [REPLICATION]);
+        let site = Site { address, networks: rules.iter().filter_map(Rule::network).collect() };
+        Self { site, has_tls, rules, replication }
+    }
+
+    fn admits_replication(&self, role: &Role) -> bool {
+        let admits = |rule: &Rule| rule.is_remote() && rule.is_usable_by(role) && rule.names(&role.name, REPLICATION);
+        role.can_replicate && self.replication.iter().any(admits)
+    }
+
+    /// Returns the rule for a client that may or may not use TLS.
+    fn rule_either_way(&self, client: &Client, origin: &Origin) -> Option<&Rule> {
+        self.rule_for(client, origin, true).or_else(|| self.rule_for(client, origin, false))
     }
 
     async fn fetch(session: &Session, deadline: Instant) -> Result<Self, Failure> {
@@ -198,13 +217,14 @@ pub(super) async fn fetch_sessions(
             continue;
         }
         let origin = address.map_or(Origin::Socket, Origin::Address);
-        let client = Client { user: row.role, database: row.database, origin, uses_tls: row.uses_tls };
-        if row.is_monitor {
-            sessions.monitors.push(client.clone());
-        }
-        sessions.clients.push(client);
+        sessions.clients.push(Client { user: row.role, database: row.database, origin, uses_tls: row.uses_tls });
     }
     Ok(sessions)
+}
+
+/// Returns the roles that only monitor the server.
+pub(super) async fn fetch_monitors(primary: &Session, deadline: Instant) -> Result<Vec<String>, Failure> {
+    primary.query_column(MONITORS, deadline).await
 }
 
 /// Returns what speaks against the standby's admitting the clients that were `seen`, and the primary's other logins.
@@ -248,6 +268,7 @@ impl Pair {
             objections.extend(self.roles.iter().filter_map(|role| self.check_role(role)).filter(is_new));
         }
         objections.extend(self.check_subnet_of_primary().into_iter().filter(is_new));
+        objections.extend(self.roles.iter().filter_map(|role| self.check_replication(role)));
         objections
     }
 
@@ -261,9 +282,7 @@ impl Pair {
             let own = rules.iter().find(|rule| rule.is_usable_by(role) && rule.names(&role.name, database))?;
             let client =
                 Client { user: role.name.clone(), database: database.clone(), origin: origin.clone(), uses_tls: false };
-            let rule_for = |origin: &Origin| {
-                self.standby.rule_for(&client, origin, true).or_else(|| self.standby.rule_for(&client, origin, false))
-            };
+            let rule_for = |origin: &Origin| self.standby.rule_either_way(&client, origin);
             if admission(&origin, sites, rule_for) != Admission::OnlyFromLostNetwork {
                 return None;
             }
@@ -321,13 +340,49 @@ impl Pair {
             let lacks = |is_remote| {
                 self.primary.admits(role, database, is_remote) && !self.standby.admits(role, database, is_remote)
             };
-            lacks(true) || (lacks(false) && !self.has_counterpart(role))
+            lacks(true) || (lacks(false) && !self.has_counterpart(role)) || self.refuses_some_network(role, database)
         };
         let (name, database) = (&role.name, self.databases.iter().find(lacks_rule)?);
         Some(
             Mismatch::Missing
                 .doubt(name, format!("the standby's pg_hba.conf lacks the rule that lets {name} in to {database}")),
         )
+    }
+
+    /// True if the primary lets the role in from some network, and the standby's rules refuse it from there, and from
+    /// wherever it would run after a move.
+    fn refuses_some_network(&self, role: &Role, database: &str) -> bool {
+        let refuses = |rule: &Rule| {
+            let Some(network) = rule.network() else { return false };
+            // A rule for the standby's own machine is for its maintenance.
+            if Some(network.address) == self.standby.site.address {
+                return false;
+            }
+            // If the rule spans both regions, a subnet outside it is not the other region's.
+            let mut site = self.standby.site.clone();
+            if site.address.is_some_and(|address| network.contains(address)) {
+                site.networks.retain(|own| network.contains(own.address));
+            }
+            let sites = (&self.primary.site, &site);
+            let address = self.primary.site.address.filter(|own| network.contains(*own)).unwrap_or(network.address);
+            let (user, origin) = (role.name.clone(), Origin::Address(address));
+            let client = Client { user, database: database.to_owned(), origin, uses_tls: false };
+            let rule_for = |origin: &Origin| self.standby.rule_either_way(&client, origin);
+            self.primary.rule_either_way(&client, &client.origin).is_some()
+                && admission(&client.origin, sites, rule_for) == Admission::Refused
+        };
+        let is_its = |rule: &&Rule| rule.is_remote() && rule.is_usable_by(role) && rule.names(&role.name, database);
+        self.primary.rules.iter().filter(is_its).any(refuses)
+    }
+
+    /// Checks the login of a backup tool or of a further standby.
+    fn check_replication(&self, role: &Role) -> Option<Objection> {
+        let name = &role.name;
+        (self.primary.admits_replication(role) && !self.standby.admits_replication(role)).then(|| Objection {
+            name: format!("replication by {name}"),
+            harm: None,
+            text: format!("the standby's pg_hba.conf lacks the `replication` rule for {name}"),
+        })
     }
 
     /// True for a monitor, if the standby admits another one in its place.
@@ -377,9 +432,15 @@ mod tests {
             (None, "local all all - peer", not_proved),
             (None, "host all all 10.1.0.0 scram-sha-256; local all all - peer", not_proved),
             (None, "host all web 10.2.0.0 md5; local all all - peer", None),
+            (None, "host all web 10.2.0.0 reject; host all all 10.2.0.0 md5; local all all - peer", not_proved),
         ] {
-            let role =
-                |name: &str, has_password| Role { name: name.into(), has_password, has_scram: true, is_monitor: false };
+            let role = |name: &str, has_password| Role {
+                name: name.into(),
+                has_password,
+                has_scram: true,
+                can_replicate: false,
+                is_monitor: false,
+            };
             let pair = Pair {
                 primary: server("10.1.0.1", "host all all 10.1.0.0 scram-sha-256; local all all - peer"),
                 standby: server("10.2.0.1", standby),
@@ -393,6 +454,23 @@ mod tests {
             // Without a password, a role can use only the local rule.
             assert!(objections.len() <= 1 || !standby.contains("local"), "{standby}: {objections:?}");
             assert_eq!(objections.first().map(|own| own.harm.is_some()), expected, "{standby}: {objections:?}");
+        }
+    }
+
+    #[test]
+    fn standby_needs_the_replication_rule_of_a_backup_tool() {
+        let own = "host all all 10.0.0.0 md5; host replication barman 10.7.0.0 md5";
+        for (standby, expected) in [(own, 0), ("host all all 10.0.0.0 md5", 1)] {
+            let barman = Role {
+                name: "barman".into(),
+                has_password: true,
+                has_scram: true,
+                can_replicate: true,
+                is_monitor: false,
+            };
+            let (primary, databases) = (server("10.1.0.1", own), vec!["shop".into()]);
+            let pair = Pair { primary, standby: server("10.2.0.1", standby), roles: vec![barman], databases };
+            assert_eq!(pair.objections(&[]).len(), expected, "{standby}");
         }
     }
 }

@@ -120,6 +120,12 @@ pub(crate) struct Sessions {
 }
 
 impl Sessions {
+    /// Takes in the clients that were seen earlier. A pool closes its idle connections, and keeps its addresses.
+    pub(crate) fn with_remembered(self, seen: &[Client], monitoring_users: &[String]) -> Self {
+        let monitors = seen.iter().filter(|client| monitoring_users.contains(&client.user)).cloned().collect();
+        Self { clients: seen.to_vec(), monitors, ..self }
+    }
+
     /// Returns a finding for each user that logs in from the standby's network.
     ///
     /// That is the standby region's application. It would outlive the primary, and its health check passes until then
@@ -350,6 +356,9 @@ mod tests {
                 servers: primary.parse().ok().zip(standby.parse().ok()),
             };
             assert_eq!(sessions.beside_standby(&comparison).len(), usize::from(is_named), "{from}, {standby}");
+            let idle = Sessions { servers: sessions.servers, ..Sessions::default() };
+            let idle = idle.with_remembered(&sessions.clients, &["exporter".to_owned()]);
+            assert_eq!(idle.beside_standby(&comparison).len(), usize::from(is_named), "{from}, {standby}, idle");
         }
     }
 
