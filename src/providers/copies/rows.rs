@@ -37,7 +37,12 @@ impl CompareRows {
         let mut all = compare(&copy, &live, (&names, condition), call_deadline(context, Duration::MAX)).await?;
         if *must_differ && !all.iter().any(Difference::has_loss) {
             let reason = "no row is missing or changed since that time: is it from before the damage?";
-            let reason = all.iter().find_map(Difference::describe_lost_columns).unwrap_or_else(|| reason.into());
+            let reason = all.iter().find_map(Difference::describe_limit).unwrap_or_else(|| reason.into());
+            return Ok(Verified::Failed { reason });
+        }
+        if *must_differ
+            && let Some(reason) = all.iter().find(|own| own.is_unsafe()).and_then(Difference::describe_limit)
+        {
             return Ok(Verified::Failed { reason });
         }
         let compared = all.len();

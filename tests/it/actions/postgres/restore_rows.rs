@@ -105,6 +105,20 @@ async fn only_matching_rows_return_and_newer_ones_stay() -> Result<()> {
 }
 
 #[tokio::test]
+async fn dropped_table_gets_no_default_privileges_and_names_its_publication() -> Result<()> {
+    let (fixture, live) = with_copy().await?;
+    psql(&fixture.url("copy"), "CREATE PUBLICATION feed FOR TABLE eu.payments")?;
+    psql(&live, "DROP TABLE eu.payments; ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO clerk")?;
+    let params = from_copy(&fixture, json!({ "tables": ["eu.payments"] }));
+    let (_file, step) = fixture.action("restore_rows", &live, params)?;
+    step.run().await?;
+    assert_eq!(psql(&live, "SELECT has_table_privilege('clerk', 'eu.payments', 'SELECT')")?, "f");
+    let observed = format!("{:?}", step.observe().await);
+    ensure!(observed.contains("no longer in the publication feed"), "{observed}");
+    Ok(())
+}
+
+#[tokio::test]
 async fn table_without_a_key_gets_its_rows_and_a_warning() -> Result<()> {
     let (fixture, live) = with_copy().await?;
     psql(&live, "DELETE FROM eu.payments WHERE ctid = '(0,1)'")?;

@@ -6,17 +6,18 @@
 use std::fmt;
 use std::time::Instant;
 
-use super::catalog::{Column, fetch_columns, fetch_tree};
+use super::catalog::{Column, fetch_columns, fetch_sequences, fetch_tree, relation_array};
 use super::{SESSION_SETTINGS, find_table, own_rows, reader};
 use crate::postgres::backup::progress::USER_RELATIONS;
 use crate::postgres::client::{Session, parse_count};
+use crate::postgres::quote::quote_literal;
 use crate::sdk::action::progress::report;
 use crate::sdk::clients::Failure;
 
 const LIVE_HASHES: &str = "pg_temp.failoverd_live";
 
 /// How one table differs.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Difference {
     table: String,
     is_dropped: bool,
@@ -25,27 +26,50 @@ pub(crate) struct Difference {
     pub(crate) changed: u64,
     /// The rows that only the live table has. They are not counted under a condition, which only the copy evaluates.
     new: Option<u64>,
-    /// The columns that only the copy has.
-    lost_columns: Vec<String>,
     has_key: bool,
+    limit: Option<Limit>,
+}
+
+/// Why a restore of rows cannot repair a table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Limit {
+    /// Only the copy has these columns. A restore changes no table that exists.
+    LostColumns(Vec<String>),
+    /// A recovery empties it.
+    Unlogged,
+    /// Its sequence was restarted, so equal keys mean different rows. The old rows of other tables would refer to the new.
+    ReusedKeys,
 }
 
 impl Difference {
     pub(crate) fn is_none(&self) -> bool {
-        !self.has_loss() && self.lost_columns.is_empty() && self.new.unwrap_or_default() == 0
-    }
-
-    /// Says how a dropped column gets its values back. A restore changes no table that exists.
-    pub(crate) fn describe_lost_columns(&self) -> Option<String> {
-        let columns = self.lost_columns.join(", ");
-        (!columns.is_empty()).then(|| {
-            format!("{} lacks the column {columns}: add it again, and then restore with --overwrite", self.table)
-        })
+        !self.has_loss() && self.limit.is_none() && self.new.unwrap_or_default() == 0
     }
 
     /// True if the copy has rows or values that a restore would bring back.
     pub(crate) fn has_loss(&self) -> bool {
         self.is_dropped || self.missing > 0 || self.changed > 0
+    }
+
+    /// True if a restore would mix up old and new rows.
+    pub(crate) fn is_unsafe(&self) -> bool {
+        self.limit == Some(Limit::ReusedKeys)
+    }
+
+    /// Says what a restore cannot repair, and what to do.
+    pub(crate) fn describe_limit(&self) -> Option<String> {
+        let table = &self.table;
+        Some(match self.limit.as_ref()? {
+            Limit::LostColumns(columns) => format!(
+                "{table} lacks the column {}: add it again or rename it back, and then restore with --overwrite",
+                columns.join(", ")
+            ),
+            Limit::Unlogged => format!("{table} is unlogged, so the backup has none of its rows"),
+            Limit::ReusedKeys => format!(
+                "the sequence of {table} was restarted, and {} new rows have the keys of old ones: give them unused keys first",
+                self.changed
+            ),
+        })
     }
 }
 
@@ -53,18 +77,19 @@ impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { table, missing, changed, .. } = self;
         if self.is_dropped {
-            return write!(f, "{table}: dropped, {missing} missing");
+            write!(f, "{table}: dropped, {missing} missing")?;
+        } else {
+            write!(f, "{table}: {missing} missing, {changed} changed")?;
         }
-        write!(f, "{table}: {missing} missing, {changed} changed")?;
         if let Some(new) = self.new {
             write!(f, ", {new} new")?;
         }
-        if !self.has_key && *missing > 0 && self.new != Some(0) {
+        if !self.is_dropped && !self.has_key && *missing > 0 && self.new != Some(0) {
             f.write_str(
                 " (WARNING: without a primary key, an updated row counts as missing, and would be there twice)",
             )?;
         }
-        self.describe_lost_columns().map_or(Ok(()), |text| write!(f, " ({text})"))
+        self.describe_limit().map_or(Ok(()), |text| write!(f, " ({text})"))
     }
 }
 
@@ -92,7 +117,7 @@ pub(crate) async fn compare(
     };
     let reader = confined.as_ref().unwrap_or(copy);
     let timeout_ms = deadline.saturating_duration_since(Instant::now()).as_millis().clamp(1, i32::MAX as u128);
-    let zone = crate::postgres::quote::quote_literal(&live.query_value("SHOW TimeZone", deadline).await?);
+    let zone = quote_literal(&live.query_value("SHOW TimeZone", deadline).await?);
     let settings = format!("{SESSION_SETTINGS}; SET TimeZone = {zone}; SET statement_timeout = {timeout_ms}");
     live.query(&settings, deadline).await?;
     reader.query(&format!("{settings}; SET default_transaction_read_only = off"), deadline).await?;
@@ -118,18 +143,18 @@ async fn compare_table(
         None => "true".to_owned(),
     };
     let old_rows = format!("{} l WHERE {filter}", own_rows(table, &fetch_tree(copy, table, deadline).await?));
+    let sql =
+        format!("SELECT FROM pg_class WHERE oid = to_regclass({}) AND relpersistence = 'u'", quote_literal(table));
+    let unlogged = (copy.query(&sql, deadline).await?.returned > 0).then_some(Limit::Unlogged);
     let live_tree = fetch_tree(live, table, deadline).await?;
     if live_tree.is_empty() {
         let missing = copy.query_count(&format!("SELECT count(*) FROM {old_rows}"), deadline).await?;
-        let (table, lost_columns) = (table.to_owned(), Vec::new());
         return Ok(Difference {
-            table,
+            table: table.to_owned(),
             is_dropped: true,
             missing,
-            changed: 0,
-            new: None,
-            lost_columns,
-            has_key: false,
+            limit: unlogged,
+            ..Difference::default()
         });
     }
     let (mut columns, old) = (fetch_columns(live, table, deadline).await?, fetch_columns(copy, table, deadline).await?);
@@ -137,7 +162,7 @@ async fn compare_table(
     let has_key =
         columns.iter().any(|column| column.is_key) && columns.iter().all(|column| !column.is_key || is_in_copy(column));
     let is_lost = |name: &&String| columns.iter().all(|column| column.sql != **name);
-    let lost_columns = old.iter().map(|column| &column.sql).filter(is_lost).cloned().collect();
+    let lost_columns: Vec<String> = old.iter().map(|column| &column.sql).filter(is_lost).cloned().collect();
     columns.retain(is_in_copy);
     let hash = |only_key: bool| {
         let names = columns.iter().filter(|column| column.is_key || !only_key).map(|column| column.sql.as_str());
@@ -152,22 +177,39 @@ async fn compare_table(
     let sql = if has_key {
         format!(
             "SELECT count(*) FILTER (WHERE now.key IS NULL), count(*) FILTER (WHERE now.content <> past.content),
-                count(*) FILTER (WHERE past.key IS NULL)
+                count(*) FILTER (WHERE past.key IS NULL), count(*) FILTER (WHERE now.content = past.content)
              FROM (SELECT {hashes} FROM {old_rows}) past FULL JOIN {LIVE_HASHES} now ON now.key = past.key"
         )
     } else {
         // Rows without a key can only be counted. One that has changed is missing, and new.
         format!(
-            "SELECT coalesce(sum(greatest(surplus, 0)), 0), 0, coalesce(sum(greatest(-surplus, 0)), 0)
+            "SELECT coalesce(sum(greatest(surplus, 0)), 0), 0, coalesce(sum(greatest(-surplus, 0)), 0), 0
              FROM (SELECT sum(side) AS surplus FROM (SELECT {hashes}, 1 AS side FROM {old_rows}
                 UNION ALL SELECT key, content, -1 FROM {LIVE_HASHES}) sides GROUP BY key) counted"
         )
     };
     let row = copy.query_row(&sql, deadline).await?;
     let counts = row.iter().flatten().map(|text| parse_count(text)).collect::<Result<Vec<_>, _>>()?;
-    let [missing, changed, new] = counts[..] else {
+    let [missing, changed, new, unchanged] = counts[..] else {
         return Err(Failure::refused("postgres: an answer of an unexpected form"));
     };
     let new = if condition.is_none() { Some(new) } else { None };
-    Ok(Difference { table: table.to_owned(), is_dropped: false, missing, changed, new, lost_columns, has_key })
+    // `ALTER SEQUENCE` makes a new file too, but then most rows are as they were.
+    let limit = if changed > unchanged && has_new_sequence(copy, live, table, deadline).await? {
+        Some(Limit::ReusedKeys)
+    } else {
+        unlogged.or((!lost_columns.is_empty()).then_some(Limit::LostColumns(lost_columns)))
+    };
+    Ok(Difference { table: table.to_owned(), is_dropped: false, missing, changed, new, has_key, limit })
+}
+
+/// True if a sequence of the table has another file than in the copy, as after `TRUNCATE … RESTART IDENTITY`.
+async fn has_new_sequence(copy: &Session, live: &Session, table: &str, deadline: Instant) -> Result<bool, Failure> {
+    for sequence in fetch_sequences(live, &relation_array([table.to_owned()].iter()), deadline).await? {
+        let sql = format!("SELECT concat(pg_relation_filenode(to_regclass({})))", quote_literal(&sequence.sql));
+        if live.query_value(&sql, deadline).await? != copy.query_value(&sql, deadline).await? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }

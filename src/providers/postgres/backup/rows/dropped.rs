@@ -25,6 +25,11 @@ pub(super) struct Dropped {
     /// The keys from and to the tables. `DROP … CASCADE` removes both.
     keys: Vec<ForeignKey>,
     views: Vec<String>,
+    /// The tables and partitions, as an array of SQL.
+    relations: String,
+    /// The rows of [`revocations`] in the copy.
+    grants: Vec<String>,
+    publications: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -67,13 +72,26 @@ impl Dropped {
              WHERE classid = 'pg_rewrite'::regclass AND refobjid = ANY ({relations})"
         );
         dropped.views = copy.query_column(&sql, tools.deadline).await?;
+        let sql = format!(
+            "SELECT format('%s is no longer in the publication %I: add it again', prrelid::regclass, pubname)
+             FROM pg_publication_rel JOIN pg_publication p ON p.oid = prpubid WHERE prrelid = ANY ({relations})"
+        );
+        dropped.publications = copy.query_column(&sql, tools.deadline).await?;
+        dropped.grants = copy.query_column(&revocations(&relations), tools.deadline).await?;
+        dropped.relations = relations;
         Ok(dropped)
     }
 
     /// Completes the tables after they have their rows, and returns what is left for a person.
     pub(super) async fn finish(&self, live: &Session, deadline: Instant) -> Result<Vec<String>, Failure> {
         live.query(&self.after_rows, deadline).await?;
-        let mut notes = Vec::new();
+        // `ALTER DEFAULT PRIVILEGES` applies to a table that is created now, even for a role that was barred from it.
+        for revoke in live.query_column(&revocations(&self.relations), deadline).await? {
+            if !self.grants.contains(&revoke) {
+                live.query(&revoke, deadline).await?;
+            }
+        }
+        let mut notes = self.publications.clone();
         for key in &self.keys {
             notes.extend(key.add(live, deadline).await?);
         }
@@ -84,6 +102,16 @@ impl Dropped {
         }
         Ok(notes)
     }
+}
+
+/// Returns a query for the statement that takes back each privilege on the relations, except for those of their owners.
+fn revocations(relations: &str) -> String {
+    format!(
+        "SELECT format('REVOKE %s ON %I.%I FROM %s', privilege_type, nspname, relname,
+            CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END)
+         FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace, aclexplode(relacl)
+         WHERE c.oid = ANY ({relations}) AND grantee <> relowner"
+    )
 }
 
 impl ForeignKey {
