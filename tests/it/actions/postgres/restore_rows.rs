@@ -113,8 +113,8 @@ async fn dropped_table_gets_no_default_privileges_and_names_its_publication() ->
     let (_file, step) = fixture.action("restore_rows", &live, params)?;
     step.run().await?;
     assert_eq!(psql(&live, "SELECT has_table_privilege('clerk', 'eu.payments', 'SELECT')")?, "f");
-    let observed = format!("{:?}", step.observe().await);
-    ensure!(observed.contains("no longer in the publication feed"), "{observed}");
+    let said = format!("{:?}", step.verify().await?);
+    ensure!(said.contains("no longer in the publication feed"), "{said}");
     Ok(())
 }
 
@@ -125,8 +125,8 @@ async fn table_without_a_key_gets_its_rows_and_a_warning() -> Result<()> {
     let params = from_copy(&fixture, json!({ "tables": ["eu.payments"] }));
     let (_file, step) = fixture.action("restore_rows", &live, params)?;
     step.run().await?;
-    let observed = format!("{:?}", step.observe().await);
-    ensure!(observed.contains("1 inserted") && observed.contains("has no primary key"), "{observed}");
+    let said = format!("{:?}", step.verify().await?);
+    ensure!(said.contains("1 inserted") && said.contains("has no primary key"), "{said}");
     ensure_as_before(&fixture)
 }
 
