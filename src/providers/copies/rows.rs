@@ -40,9 +40,7 @@ impl CompareRows {
             let reason = all.iter().find_map(Difference::describe_limit).unwrap_or_else(|| reason.into());
             return Ok(Verified::Failed { reason });
         }
-        if *must_differ
-            && let Some(reason) = all.iter().find(|own| own.is_unsafe()).and_then(Difference::describe_limit)
-        {
+        if *must_differ && let Some(reason) = all.iter().find_map(Difference::describe_danger) {
             return Ok(Verified::Failed { reason });
         }
         let compared = all.len();

@@ -107,12 +107,16 @@ async fn only_matching_rows_return_and_newer_ones_stay() -> Result<()> {
 #[tokio::test]
 async fn dropped_table_gets_no_default_privileges_and_names_its_publication() -> Result<()> {
     let (fixture, live) = with_copy().await?;
-    psql(&fixture.url("copy"), "CREATE PUBLICATION feed FOR TABLE eu.payments")?;
+    psql(
+        &fixture.url("copy"),
+        "CREATE PUBLICATION feed FOR TABLE eu.payments; GRANT SELECT (id) ON eu.payments TO clerk",
+    )?;
     psql(&live, "DROP TABLE eu.payments; ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO clerk")?;
     let params = from_copy(&fixture, json!({ "tables": ["eu.payments"] }));
     let (_file, step) = fixture.action("restore_rows", &live, params)?;
     step.run().await?;
     assert_eq!(psql(&live, "SELECT has_table_privilege('clerk', 'eu.payments', 'SELECT')")?, "f");
+    assert_eq!(psql(&live, "SELECT has_column_privilege('clerk', 'eu.payments', 'id', 'SELECT')")?, "t");
     let said = format!("{:?}", step.verify().await?);
     ensure!(said.contains("no longer in the publication feed"), "{said}");
     Ok(())

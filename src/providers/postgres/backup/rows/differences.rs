@@ -6,7 +6,8 @@
 use std::fmt;
 use std::time::Instant;
 
-use super::catalog::{Column, fetch_columns, fetch_sequences, fetch_tree, relation_array};
+use super::catalog::{Column, fetch_columns, fetch_tree};
+use super::limits::{self, Limit};
 use super::{SESSION_SETTINGS, find_table, own_rows, reader};
 use crate::postgres::backup::progress::USER_RELATIONS;
 use crate::postgres::client::{Session, parse_count};
@@ -26,24 +27,12 @@ pub(crate) struct Difference {
     pub(crate) changed: u64,
     /// The rows that only the live table has. They are not counted under a condition, which only the copy evaluates.
     new: Option<u64>,
-    has_key: bool,
-    limit: Option<Limit>,
-}
-
-/// Why a restore of rows cannot repair a table.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Limit {
-    /// Only the copy has these columns. A restore changes no table that exists.
-    LostColumns(Vec<String>),
-    /// A recovery empties it.
-    Unlogged,
-    /// Its sequence was restarted, so equal keys mean different rows. The old rows of other tables would refer to the new.
-    ReusedKeys,
+    limits: Vec<Limit>,
 }
 
 impl Difference {
     pub(crate) fn is_none(&self) -> bool {
-        !self.has_loss() && self.limit.is_none() && self.new.unwrap_or_default() == 0
+        !self.has_loss() && self.limits.is_empty() && self.new.unwrap_or_default() == 0
     }
 
     /// True if the copy has rows or values that a restore would bring back.
@@ -51,25 +40,14 @@ impl Difference {
         self.is_dropped || self.missing > 0 || self.changed > 0
     }
 
-    /// True if a restore would mix up old and new rows.
-    pub(crate) fn is_unsafe(&self) -> bool {
-        self.limit == Some(Limit::ReusedKeys)
+    /// Returns the reason if a restore would mix up old and new rows.
+    pub(crate) fn describe_danger(&self) -> Option<String> {
+        self.limits.iter().find(|limit| matches!(limit, Limit::ReusedKeys(_))).map(|limit| limit.describe(&self.table))
     }
 
     /// Says what a restore cannot repair, and what to do.
     pub(crate) fn describe_limit(&self) -> Option<String> {
-        let table = &self.table;
-        Some(match self.limit.as_ref()? {
-            Limit::LostColumns(columns) => format!(
-                "{table} lacks the column {}: add it again or rename it back, and then restore with --overwrite",
-                columns.join(", ")
-            ),
-            Limit::Unlogged => format!("{table} is unlogged, so the backup has none of its rows"),
-            Limit::ReusedKeys => format!(
-                "the sequence of {table} was restarted, and {} new rows have the keys of old ones: give them unused keys first",
-                self.changed
-            ),
-        })
+        self.limits.first().map(|limit| limit.describe(&self.table))
     }
 }
 
@@ -84,12 +62,7 @@ impl fmt::Display for Difference {
         if let Some(new) = self.new {
             write!(f, ", {new} new")?;
         }
-        if !self.is_dropped && !self.has_key && *missing > 0 && self.new != Some(0) {
-            f.write_str(
-                " (WARNING: without a primary key, an updated row counts as missing, and would be there twice)",
-            )?;
-        }
-        self.describe_limit().map_or(Ok(()), |text| write!(f, " ({text})"))
+        self.limits.iter().try_for_each(|limit| write!(f, " ({})", limit.describe(table)))
     }
 }
 
@@ -126,7 +99,15 @@ pub(crate) async fn compare(
     let mut differences = Vec::new();
     for (index, table) in tables.iter().enumerate() {
         report(&format!("comparing {table}, {} of {}", index + 1, tables.len()));
-        differences.push(compare_table(reader, live, table, condition, deadline).await?);
+        let mut difference = compare_table(reader, live, table, condition, deadline).await?;
+        difference.limits.extend(limits::of_definition(copy, table, &tables, deadline).await?);
+        if difference.changed > 0 {
+            difference.limits.extend(limits::of_sequences((copy, live), table.clone(), deadline).await?);
+        }
+        if difference.missing > 0 {
+            difference.limits.extend(limits::of_parents((copy, live), table, &tables, deadline).await?);
+        }
+        differences.push(difference);
     }
     Ok(differences)
 }
@@ -143,19 +124,10 @@ async fn compare_table(
         None => "true".to_owned(),
     };
     let old_rows = format!("{} l WHERE {filter}", own_rows(table, &fetch_tree(copy, table, deadline).await?));
-    let sql =
-        format!("SELECT FROM pg_class WHERE oid = to_regclass({}) AND relpersistence = 'u'", quote_literal(table));
-    let unlogged = (copy.query(&sql, deadline).await?.returned > 0).then_some(Limit::Unlogged);
     let live_tree = fetch_tree(live, table, deadline).await?;
     if live_tree.is_empty() {
         let missing = copy.query_count(&format!("SELECT count(*) FROM {old_rows}"), deadline).await?;
-        return Ok(Difference {
-            table: table.to_owned(),
-            is_dropped: true,
-            missing,
-            limit: unlogged,
-            ..Difference::default()
-        });
+        return Ok(Difference { table: table.to_owned(), is_dropped: true, missing, ..Difference::default() });
     }
     let (mut columns, old) = (fetch_columns(live, table, deadline).await?, fetch_columns(copy, table, deadline).await?);
     let is_in_copy = |column: &Column| old.iter().any(|own| own.sql == column.sql);
@@ -177,39 +149,28 @@ async fn compare_table(
     let sql = if has_key {
         format!(
             "SELECT count(*) FILTER (WHERE now.key IS NULL), count(*) FILTER (WHERE now.content <> past.content),
-                count(*) FILTER (WHERE past.key IS NULL), count(*) FILTER (WHERE now.content = past.content)
+                count(*) FILTER (WHERE past.key IS NULL)
              FROM (SELECT {hashes} FROM {old_rows}) past FULL JOIN {LIVE_HASHES} now ON now.key = past.key"
         )
     } else {
         // Rows without a key can only be counted. One that has changed is missing, and new.
         format!(
-            "SELECT coalesce(sum(greatest(surplus, 0)), 0), 0, coalesce(sum(greatest(-surplus, 0)), 0), 0
+            "SELECT coalesce(sum(greatest(surplus, 0)), 0), 0, coalesce(sum(greatest(-surplus, 0)), 0)
              FROM (SELECT sum(side) AS surplus FROM (SELECT {hashes}, 1 AS side FROM {old_rows}
                 UNION ALL SELECT key, content, -1 FROM {LIVE_HASHES}) sides GROUP BY key) counted"
         )
     };
     let row = copy.query_row(&sql, deadline).await?;
     let counts = row.iter().flatten().map(|text| parse_count(text)).collect::<Result<Vec<_>, _>>()?;
-    let [missing, changed, new, unchanged] = counts[..] else {
+    let [missing, changed, new] = counts[..] else {
         return Err(Failure::refused("postgres: an answer of an unexpected form"));
     };
     let new = if condition.is_none() { Some(new) } else { None };
-    // `ALTER SEQUENCE` makes a new file too, but then most rows are as they were.
-    let limit = if changed > unchanged && has_new_sequence(copy, live, table, deadline).await? {
-        Some(Limit::ReusedKeys)
-    } else {
-        unlogged.or((!lost_columns.is_empty()).then_some(Limit::LostColumns(lost_columns)))
-    };
-    Ok(Difference { table: table.to_owned(), is_dropped: false, missing, changed, new, has_key, limit })
-}
-
-/// True if a sequence of the table has another file than in the copy, as after `TRUNCATE … RESTART IDENTITY`.
-async fn has_new_sequence(copy: &Session, live: &Session, table: &str, deadline: Instant) -> Result<bool, Failure> {
-    for sequence in fetch_sequences(live, &relation_array([table.to_owned()].iter()), deadline).await? {
-        let sql = format!("SELECT concat(pg_relation_filenode(to_regclass({})))", quote_literal(&sequence.sql));
-        if live.query_value(&sql, deadline).await? != copy.query_value(&sql, deadline).await? {
-            return Ok(true);
-        }
+    let mut limits = Vec::from_iter((!lost_columns.is_empty()).then_some(Limit::LostColumns(lost_columns)));
+    if missing > 0 && new != Some(0) {
+        let has_long_key = columns.iter().filter(|column| column.is_key).count() > 1;
+        limits.extend((!has_key).then_some(Limit::NoKey));
+        limits.extend((has_long_key && live_tree[0].is_partitioned).then_some(Limit::PartitionInKey));
     }
-    Ok(false)
+    Ok(Difference { table: table.to_owned(), is_dropped: false, missing, changed, new, limits })
 }

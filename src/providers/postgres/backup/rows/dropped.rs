@@ -29,6 +29,8 @@ pub(super) struct Dropped {
     relations: String,
     /// The rows of [`revocations`] in the copy.
     grants: Vec<String>,
+    /// The statements that grant privileges on columns.
+    column_grants: Vec<String>,
     publications: Vec<String>,
 }
 
@@ -78,6 +80,12 @@ impl Dropped {
         );
         dropped.publications = copy.query_column(&sql, tools.deadline).await?;
         dropped.grants = copy.query_column(&revocations(&relations), tools.deadline).await?;
+        let sql = format!(
+            "SELECT format('GRANT %s (%I) ON %s TO %s%s', privilege_type, attname, attrelid::regclass,
+                CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END, CASE WHEN is_grantable THEN ' WITH GRANT OPTION' END)
+             FROM pg_attribute, aclexplode(attacl) WHERE attrelid = ANY ({relations}) AND NOT attisdropped"
+        );
+        dropped.column_grants = copy.query_column(&sql, tools.deadline).await?;
         dropped.relations = relations;
         Ok(dropped)
     }
@@ -91,6 +99,8 @@ impl Dropped {
                 live.query(&revoke, deadline).await?;
             }
         }
+        // Revoking a privilege on a table revokes it on its columns too.
+        live.query(&self.column_grants.join(";"), deadline).await?;
         let mut notes = self.publications.clone();
         for key in &self.keys {
             notes.extend(key.add(live, deadline).await?);

@@ -7,6 +7,7 @@ mod catalog;
 pub(crate) mod differences;
 mod dropped;
 mod large_objects;
+mod limits;
 mod locks;
 mod merge;
 mod reader;
