@@ -62,11 +62,16 @@ impl User {
             && granted.all(|command| MONITORING.contains(&command) || READING.contains(&command))
     }
 
+    /// Redis 7.0 lists them in another order in each process.
+    fn has_same_rights(&self, other: &Self) -> bool {
+        BTreeSet::from_iter(&self.rights) == BTreeSet::from_iter(&other.rights)
+    }
+
     fn has_rights_of(&self, other: &Self) -> bool {
         let has = |word: &str| self.rights.iter().any(|own| own == word);
         let has_all = has("+@all") && has("~*") && self.rights.iter().all(|word| !word.starts_with('-'));
         let has_channels = has("&*") || other.rights.iter().all(|word| !word.starts_with('&'));
-        BTreeSet::from_iter(&self.rights) == BTreeSet::from_iter(&other.rights) || (has_all && has_channels)
+        self.has_same_rights(other) || (has_all && has_channels)
     }
 }
 
@@ -170,7 +175,7 @@ fn compare(master: &Users, replica: &Users, seen: &[Client]) -> Vec<Objection> {
         // Such as the exporter on each machine, whose password is in a file there. It may connect only for a moment.
         let is_monitor = sessions().all(|client| client.origin.is_local()) && own.can_only_monitor();
         let is_counterpart = |(other_name, other): (&String, &User)| {
-            (other_name == name || !master.contains_key(other_name)) && other.rights == own.rights
+            (other_name == name || !master.contains_key(other_name)) && other.has_same_rights(own)
         };
         if is_monitor && replica.iter().any(is_counterpart) {
             return None;
@@ -223,6 +228,7 @@ mod tests {
             ("job off #a ~* +@all", "web on #b ~* +@all", None),
             ("east on #a -@all +info", "west on #b -@all +info", None),
             ("east on #a -@all +info", "east on #b -@all +info", None),
+            ("east on #a -@all +info +ping", "west on #b -@all +ping +info", None),
             ("east on #a -@all +info", "west on #b -@all +ping", broken),
             ("east on #a -@all +info +set", "east on #b -@all +info +set", broken),
             ("east on #a -@all +get", "east on #b -@all +get", broken),
