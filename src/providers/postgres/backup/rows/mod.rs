@@ -38,8 +38,14 @@ const SESSION_SETTINGS: &str = "SET DateStyle = ISO; SET IntervalStyle = postgre
 /// Counts the rows of users that the transaction has changed or deleted, also through foreign keys.
 const CHANGED_ROWS_QUERY: &str = "SELECT coalesce(sum(n_tup_upd + n_tup_del), 0)::text FROM pg_stat_xact_user_tables";
 
-const UNIQUE_VIOLATION: &str = "23505";
-const CHECK_VIOLATION: &str = "23514";
+/// `unique_violation` in the merge, and its remedy.
+const VALUE_IS_TAKEN: (&str, &str) =
+    ("23505", "a newer row has the unique value of an old one: change it, or leave the old one out with `where`");
+/// `check_violation` when a partition is created, and its remedy.
+const ROWS_IN_DEFAULT_PARTITION: (&str, &str) = (
+    "23514",
+    "newer rows of the dropped partition are in the default one: move them aside, and insert them again afterwards",
+);
 
 /// Who has selected the rows.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -142,17 +148,10 @@ impl Table {
 }
 
 /// Adds what to do if a newer row is in the way. Only its owner can say which of the two rows counts.
-fn with_remedy(mut failure: Failure) -> Failure {
-    let remedy = match failure.code.as_deref() {
-        Some(UNIQUE_VIOLATION) => {
-            "a newer row has the unique value of an old one: change it, or leave the old one out with `where`"
-        }
-        Some(CHECK_VIOLATION) if failure.reason.contains("default partition") => {
-            "newer rows of the dropped partition are in the default one: move them aside, and insert them again afterwards"
-        }
-        _ => return failure,
-    };
-    failure.reason = format!("nothing was changed, because {remedy}; {}", failure.reason);
+fn with_remedy(mut failure: Failure, (code, remedy): (&str, &str)) -> Failure {
+    if failure.code.as_deref() == Some(code) {
+        failure.reason = format!("nothing was changed, because {remedy}; {}", failure.reason);
+    }
     failure
 }
 
@@ -262,11 +261,12 @@ impl<'a> Transfer<'a> {
 
         // Clients queue behind a lock that is waited for, or that a lost daemon holds.
         live.query("SET lock_timeout = '5s'; SET idle_in_transaction_session_timeout = '60s'", deadline).await?;
-        live.query(&self.dropped.before_rows, deadline).await.map_err(with_remedy)?;
+        let created = live.query(&self.dropped.before_rows, deadline).await;
+        created.map_err(|failure| with_remedy(failure, ROWS_IN_DEFAULT_PARTITION))?;
         let names: Vec<&str> = self.tables.iter().map(|table| table.merge.table.as_str()).collect();
         locks::stop_writes(&live, names, deadline).await?;
         let saved = self.save_replaced(&live, deadline).await?;
-        let counts = self.merge(&live, deadline).await.map_err(with_remedy)?;
+        let counts = self.merge(&live, deadline).await.map_err(|failure| with_remedy(failure, VALUE_IS_TAKEN))?;
         // A summary is cut off, and these matter most.
         let mut notes = differing;
         notes.extend(self.describe_referring(&live, &counts, deadline).await?);
