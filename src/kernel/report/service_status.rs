@@ -26,7 +26,7 @@ pub struct ServiceStatus<'a> {
     /// The region in which it runs. During a move, that changes at the promotion.
     pub region: Option<&'a RegionName>,
     /// `None` while its customers are served.
-    pub outage: Option<Outage<'a>>,
+    pub outage: Option<ServiceOutage<'a>>,
     pub activity: Activity<'a>,
     /// Its part in a regional event.
     pub member: Option<&'a EventMember>,
@@ -41,7 +41,7 @@ pub struct ServiceStatus<'a> {
 /// A period in which the customers of a service are not served.
 #[derive(Clone, Copy, Debug)]
 #[doc(hidden)]
-pub struct Outage<'a> {
+pub struct ServiceOutage<'a> {
     /// The region that has failed, also once the service has begun to leave it.
     pub region: Option<&'a str>,
     pub since: WallTime,
@@ -217,7 +217,7 @@ impl<'a> ServiceStatuses<'a> {
             service.scenario = scenario;
         }
         let leading = service.scenario;
-        service.outage = is_outage(leading, failed_over).then(|| Outage {
+        service.outage = is_outage(leading, failed_over).then(|| ServiceOutage {
             region: leading.region.as_ref().map(RegionName::as_str),
             since: leading.outage_start.unwrap_or(status.at),
             deadline: leading.deadline,
@@ -251,7 +251,7 @@ impl<'a> ServiceStatus<'a> {
             self.outage = None;
         } else if is_leaving && run.recovered.is_none() && self.outage.is_none() {
             let region = regions_of(&run.scenario, self.name).map(|(from, _)| from);
-            self.outage = Some(Outage { region, since: run.outage_start, deadline: Some(run.deadline) });
+            self.outage = Some(ServiceOutage { region, since: run.outage_start, deadline: Some(run.deadline) });
         }
     }
 
