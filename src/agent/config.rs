@@ -29,7 +29,6 @@ pub(super) struct AgentConfig {
     #[serde(default = "default_listen")]
     pub(super) listen: SocketAddr,
     /// Time after which commits stop waiting for a synchronous standby that is gone (default: never).
-    #[serde(default)]
     pub(super) asynchronous_after: Option<HumanDuration>,
     pub(super) vantage_tls: VantageTls,
     pub(super) postgres: AgentSettings,

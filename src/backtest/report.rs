@@ -39,6 +39,7 @@ pub struct ProbeHistory {
 }
 
 /// The result for one variant.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct VariantResult {
     /// The display name, such as `as configured` or `fall 3, interval 2s`.
@@ -46,10 +47,8 @@ pub struct VariantResult {
     /// The TOML that applies the variant. Empty for the current configuration.
     pub toml: String,
     /// The error with which `failoverd check` rejects the variant. A rejected variant is not replayed.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub refused: Option<String>,
     /// The variant's score, if it was replayed.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub score: Option<Score>,
 }
 

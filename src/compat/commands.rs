@@ -43,7 +43,7 @@ pub async fn execute_command(
 pub struct ForwardedRequest {
     pub id: String,
     pub by: String,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub identity: Option<String>,
     #[serde(default)]
     pub role: kernel::model::access::Role,

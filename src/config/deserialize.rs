@@ -405,7 +405,6 @@ mod tests {
     #[allow(dead_code, reason = "only its errors are looked at")]
     struct Sample {
         number: u32,
-        #[serde(default)]
         kind: Option<Kind>,
     }
 

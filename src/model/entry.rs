@@ -31,7 +31,7 @@ pub enum JournalEntry {
         term: Term,
         /// The epoch granted to the first active run, so that targets reject calls from the former leader. `None` if no
         /// run is active.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         epoch: Option<Epoch>,
         /// The number of further active runs, which are granted the following epochs in order.
         #[serde(default, skip_serializing_if = "is_zero")]
@@ -72,16 +72,16 @@ pub enum JournalEntry {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         replication: Vec<ReplicationEvidence>,
         /// The extent of the outage at that time; `None` if nothing is down.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         extent: Option<Extent>,
         /// The objectives that the incident is measured against.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         objectives: Option<Objectives>,
         /// The declaration, if an operator opened the incident rather than a condition.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         declared: Option<Declaration>,
         /// The incident that was just closed because a further part has failed. For customers, its outage goes on.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         replaces: Option<IncidentId>,
     },
     /// The outage has spread beyond its recorded extent.
@@ -109,10 +109,10 @@ pub enum JournalEntry {
         /// The new decision.
         decision: PolicyDecision,
         /// The reason that this scenario was chosen to act, if others are met at the same time.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         choice: Option<Choice>,
         /// The predicted result of the plan, if the decision is to act, to request approval or to alert.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         outlook: Option<Outlook>,
     },
     /// An approval was requested.
@@ -145,7 +145,7 @@ pub enum JournalEntry {
         #[serde(default)]
         loss_shown: LossShown,
         /// The loss predicted at that time, which the approver signed off on.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         predicted: Option<PredictedLoss>,
     },
     /// An escalation level was notified because nobody had responded.
@@ -198,7 +198,7 @@ pub enum JournalEntry {
         /// The operator who completed it.
         by: String,
         /// The operator's note.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         note: Option<String>,
     },
     /// An operator graded what alert-only mode would have done.
@@ -208,7 +208,7 @@ pub enum JournalEntry {
         /// The operator who graded it.
         by: String,
         /// The operator's explanation.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         note: Option<String>,
     },
     /// The condition is no longer met.
@@ -287,13 +287,13 @@ pub enum JournalEntry {
         /// The reason for the stop.
         reason: String,
         /// Set if a guard, rather than a failure, stopped the step.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         guard: Option<GuardStop>,
         /// Set if the step timed out: the phase that is repeated until the step can continue automatically.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         recheck: Option<Phase>,
         /// Set if the target refused the step because it holds this newer epoch.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         newer_epoch: Option<Epoch>,
     },
     /// An operator resumed a stopped step.
@@ -349,7 +349,7 @@ pub enum JournalEntry {
         /// The drill's result.
         verdict: DrillVerdict,
         /// The time from the start to the end of the recovery steps; `None` if the drill did not get that far.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         took: Option<HumanDuration>,
     },
     /// No further step of this run starts until `RunResumed`.

@@ -41,7 +41,6 @@ pub struct Settings {
     #[serde(default)]
     pub on_silent_witnesses: OnSilentWitnesses,
     /// The damping of flapping probes; `None` disables it.
-    #[serde(default)]
     pub flap_damping: Option<FlapDamping>,
     /// Nothing is started for this long after the start.
     pub startup_grace: HumanDuration,
@@ -52,7 +51,7 @@ pub struct Settings {
     /// See `failover_limit`.
     pub failover_window: HumanDuration,
     /// Maximum number of services that fail over concurrently; `None` means no limit.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub failovers_at_once: Option<u32>,
     /// After a clock jump or a stall, votes are dropped and nothing is started for this long.
     pub tilt_for: HumanDuration,
@@ -78,10 +77,10 @@ pub struct Settings {
     #[serde(default)]
     pub drills: Drills,
     /// The users (by name or `group N`) whose approvals count; `None` means any authenticated user.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub approvers: Option<Vec<String>>,
     /// The ID of the console's key. Approvals by links and sessions that another key signed do not count.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub console_key: Option<String>,
     /// The receivers that reach the service's users.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -243,7 +242,6 @@ pub struct ProbeSettings {
     /// The target's region.
     pub region: Option<RegionName>,
     /// The target's zone.
-    #[serde(default)]
     pub zone: Option<ZoneName>,
     /// A hash of the target and request. A reload may change the target but keep the name, which invalidates earlier
     /// observations.
@@ -264,7 +262,6 @@ pub struct ProbeSettings {
     #[serde(default)]
     pub causes: BTreeMap<CauseKind, Meaning>,
     /// Set if the probe is computed from other probes' observations instead of contacting a target.
-    #[serde(default)]
     pub window: Option<Box<WindowSettings>>,
 }
 
@@ -294,7 +291,6 @@ pub struct ScenarioSettings {
     /// The time for which the condition must be met before acting.
     pub confirm_for: HumanDuration,
     /// A lower-level failover mechanism that gets a chance to recover the service first.
-    #[serde(default)]
     pub local_failover_first: Option<LocalFailover>,
     /// The recovery-time objective.
     pub rto: HumanDuration,
@@ -308,20 +304,19 @@ pub struct ScenarioSettings {
     /// The plan to execute; `None` if the scenario only alerts.
     pub plan: Option<PlanName>,
     /// The time for which `when` must be false before `failback` starts automatically. `None` leaves it to an operator.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub failback_after: Option<HumanDuration>,
     /// The plan that fails the service back after its region has recovered.
-    #[serde(default)]
     pub failback: Option<PlanName>,
     /// The plan that fences an old primary that accepts writes alongside the new one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub fence_returned: Option<PlanName>,
     /// If set, this scenario monitors the side that the named scenario's service has failed over to, and is inactive at
     /// all other times.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub watches_after: Option<ScenarioName>,
     /// The direction in which it moves a service that has several regions.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub regions: Option<Box<RegionPair>>,
 }
 

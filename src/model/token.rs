@@ -18,7 +18,7 @@ pub struct Token {
     /// The user who created the token. The token never has a higher role than this user.
     pub owner: String,
     /// The person for whom the token was created. Without one, it is its owner's or a program's.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub person: Option<String>,
     /// True for a program's token, which is never one of several approvers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -18,6 +18,7 @@ const MAX_POLICIES_PER_ROLE: usize = 10;
 const MAX_SID_CHARS: usize = 48;
 
 /// A managed policy.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Serialize)]
 pub struct Policy {
     /// The policy name: `failoverd`, then `failoverd-2` and so on if one is not enough.
@@ -26,13 +27,10 @@ pub struct Policy {
     /// also allows the access.
     pub account: String,
     /// The assumed role that the policy is for. `None` means the role that failoverd runs as.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
     /// The AWS profile that the policy is for.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub profile: Option<String>,
     /// The trust policy of that role.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub trust: Option<Value>,
     /// The policy document.
     pub document: Value,

@@ -55,7 +55,6 @@ pub struct ReceiverTest {
     #[serde(default)]
     pub resolves: bool,
     /// A digest of the receiver's settings. The test is refused if the daemon has other ones.
-    #[serde(default)]
     pub settings: Option<String>,
 }
 

@@ -30,7 +30,7 @@ pub enum Caller {
         /// The entries of `[control]` that would match this caller.
         entries: Vec<String>,
         /// A hash of the provider's issuer and subject, which stay the same when the name changes.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         subject: Option<String>,
     },
 }

@@ -27,10 +27,8 @@ pub struct Console {
     /// and sessions become invalid.
     pub key: Secret,
     /// Certificate of the server. Without it, a proxy in front of the daemon must provide TLS.
-    #[serde(default)]
     pub tls: Option<ConsoleTls>,
     /// Sign-in with OpenID Connect. `"oidc:GROUP"` in a list of `[control]` gives a group its role.
-    #[serde(default)]
     pub oidc: Option<Oidc>,
     /// How long a sign-in lasts (default 8h).
     #[serde(default = "default_session")]
@@ -50,7 +48,6 @@ pub struct ConsoleTls {
     /// Private key, PEM.
     pub key_file: PathBuf,
     /// Authorities of client certificates, PEM. `"certificate:COMMON-NAME"` in a list of `[control]` gives one its role.
-    #[serde(default)]
     pub client_ca_file: Option<PathBuf>,
 }
 
@@ -63,7 +60,6 @@ pub struct Oidc {
     /// Client ID.
     pub client_id: String,
     /// Client secret. Leave it out for a public client.
-    #[serde(default)]
     pub client_secret: Option<Secret>,
     /// Scopes to request besides `openid` (default `["profile", "email"]`). Some providers need `groups` too.
     #[serde(default = "default_scopes")]
@@ -78,7 +74,6 @@ pub struct Oidc {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub extra_groups_claims: Vec<String>,
     /// Certificate authorities of the provider, PEM (default: those of the system).
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
 }
 

@@ -26,7 +26,6 @@ pub struct CountsTable {
     #[serde(default = "default_keep")]
     pub keep: HumanDuration,
     /// PEM file of certificate authorities to trust instead of those of the system.
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
 }
 

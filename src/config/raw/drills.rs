@@ -15,7 +15,6 @@ use kernel::model::{HumanDuration, RunKind};
 #[serde(deny_unknown_fields)]
 pub struct DrillTable {
     /// Purpose of the drill, in one line.
-    #[serde(default)]
     pub description: Option<String>,
     /// Values for the parameters of the plan.
     #[serde(default)]
@@ -33,7 +32,6 @@ pub struct DrillTable {
     #[serde(default)]
     pub as_is: Vec<String>,
     /// Plan that cleans up after the drill (default: the changes are undone in reverse order).
-    #[serde(default)]
     pub cleanup: Option<DrillCleanup>,
     /// The drill does not start while any of these conditions is met or unknown, and stops at once when one is met. The
     /// name of a probe or group means that it is down.
@@ -48,14 +46,12 @@ pub struct DrillTable {
     pub kind: RunKind,
     /// When the drill starts by itself: a cron expression with a time zone, for example `0 10 * * 2 Europe/Berlin`.
     /// Without a time zone it is in UTC. Default: the drill starts only by hand.
-    #[serde(default)]
     pub schedule: Option<String>,
     /// Periods in which the drill does not start, not even by hand: days (`2026-12-20`) or times of the week
     /// (`Fri 16:00`), in the time zone of `schedule`.
     #[serde(default)]
     pub blocked: Vec<DrillBlocked>,
     /// How long before a scheduled drill people are notified (default 1h; `0s`: not at all).
-    #[serde(default)]
     pub announce: Option<HumanDuration>,
 }
 

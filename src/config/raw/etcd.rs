@@ -25,10 +25,8 @@ pub struct Etcd {
     #[serde(default = "Etcd::keep_records")]
     pub keep_records: u64,
     /// User for the login to etcd.
-    #[serde(default)]
     pub user: Option<EtcdUser>,
     /// Certificates. If this table is present, the cluster is reached over TLS.
-    #[serde(default)]
     pub tls: Option<EtcdTls>,
 }
 
@@ -47,13 +45,10 @@ pub struct EtcdUser {
 #[serde(deny_unknown_fields)]
 pub struct EtcdTls {
     /// Certificate authority that signed the cluster's certificates, PEM (default: the system's authorities).
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
     /// Client certificate, PEM, if the cluster requires one.
-    #[serde(default)]
     pub certificate_file: Option<PathBuf>,
     /// Private key of the client certificate, PEM.
-    #[serde(default)]
     pub key_file: Option<PathBuf>,
 }
 

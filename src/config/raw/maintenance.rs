@@ -17,15 +17,12 @@ pub struct MaintenanceTable {
     #[serde(default)]
     pub probes: Vec<String>,
     /// Start of a single window, in quotes and with its offset: `"2027-01-09T02:00:00Z"`. Alternative to `schedule`.
-    #[serde(default)]
     pub start: Option<String>,
     /// Start of a recurring window, as a cron expression with an optional time zone (default UTC):
     /// `0 2 * * SUN Europe/Berlin`. Alternative to `start`.
-    #[serde(default)]
     pub schedule: Option<String>,
     /// Length of the window, at most 30 days.
     pub duration: HumanDuration,
     /// Reason, shown by `failoverd status` and the console.
-    #[serde(default)]
     pub reason: Option<String>,
 }

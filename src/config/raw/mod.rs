@@ -69,7 +69,6 @@ pub struct File {
     #[serde(default)]
     pub groups: BTreeMap<String, ConditionTable>,
     /// Endpoints that show whether this daemon itself is isolated.
-    #[serde(default)]
     pub anchors: Option<Anchors>,
     /// How many vantages must agree.
     #[serde(default)]
@@ -82,10 +81,8 @@ pub struct File {
     #[serde(default)]
     pub members: BTreeMap<String, Witness>,
     /// How to use the etcd cluster.
-    #[serde(default)]
     pub etcd: Option<Etcd>,
     /// Mutual TLS between vantages.
-    #[serde(default)]
     pub vantage_tls: Option<VantageTls>,
     /// Limits that apply to every scenario.
     #[serde(default)]
@@ -112,10 +109,9 @@ pub struct File {
     #[serde(default)]
     pub notify: BTreeMap<String, NotifyRoute>,
     /// Heartbeat to an outside service, which alerts when the daemon is gone.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub heartbeat: Option<Heartbeat>,
     /// The live console, signed links, and the API over the network.
-    #[serde(default)]
     pub console: Option<Console>,
     /// Message templates for each audience.
     #[serde(default)]
@@ -139,7 +135,6 @@ pub struct File {
     #[serde(default)]
     pub recording: Recording,
     /// Audit checkpoints of the journal, sent to another system.
-    #[serde(default)]
     pub audit: Option<AuditTable>,
     /// Archiving of old journal records.
     #[serde(default)]
@@ -238,10 +233,8 @@ pub struct Daemon {
     /// Path of the Unix socket for the control API.
     pub socket: PathBuf,
     /// Failure domain of this daemon: what fails together with it (default: its name).
-    #[serde(default)]
     pub failure_domain: Option<String>,
     /// Service or scenario that fails over when the daemon receives SIGUSR1.
-    #[serde(default)]
     pub manual_scenario: Option<String>,
     /// How long the daemon waits for a running step before it exits after SIGTERM. The next start continues the run.
     pub shutdown_grace: HumanDuration,
@@ -267,24 +260,18 @@ pub struct Defaults {
 #[serde(deny_unknown_fields)]
 pub struct ProbeTiming {
     /// Time from the start of one attempt to the start of the next.
-    #[serde(default)]
     pub interval: Option<HumanDuration>,
     /// Interval while `fall` or `rise` is being counted, and while a step of a plan waits for the probe (default:
     /// `interval`).
-    #[serde(default)]
     pub fast_interval: Option<HumanDuration>,
     /// Time limit for one attempt (default: 1s, plus the round trips that were answered). If it is longer than the
     /// interval, attempts overlap.
-    #[serde(default)]
     pub timeout: Option<HumanDuration>,
     /// Number of consecutive failed attempts that make the target down.
-    #[serde(default)]
     pub fall: Option<u32>,
     /// Number of consecutive successful attempts that make the target up.
-    #[serde(default)]
     pub rise: Option<u32>,
     /// Maximum age of a vote. An older vote does not count (default: 3 × `interval` + `timeout`).
-    #[serde(default)]
     pub max_age: Option<HumanDuration>,
 }
 
@@ -293,10 +280,8 @@ pub struct ProbeTiming {
 #[serde(deny_unknown_fields)]
 pub struct StepDefaults {
     /// Time limit for the whole step.
-    #[serde(default)]
     pub timeout: Option<HumanDuration>,
     /// How often a change is attempted, and how long to wait between attempts.
-    #[serde(default)]
     pub retry: Option<Retry>,
 }
 
@@ -353,37 +338,26 @@ with_probes! { probe!
 #[serde(deny_unknown_fields)]
 pub struct Probe {
     /// Region of the target.
-    #[serde(default)]
     pub region: Option<String>,
     /// ARN of a role that failoverd assumes for the AWS calls of this probe (default: its own credentials).
-    #[serde(default)]
     pub role_arn: Option<String>,
     /// External ID that the role asks for.
-    #[serde(default)]
     pub external_id: Option<String>,
     /// Profile of the shared AWS configuration files to use. With `role_arn`, it is the profile that assumes the role.
-    #[serde(default)]
     pub profile: Option<String>,
     /// Zone of the target within its region, for example `us-east-1a`. Targets in one zone can fail together.
-    #[serde(default)]
     pub zone: Option<String>,
     /// Time from the start of one attempt to the start of the next.
-    #[serde(default)]
     pub interval: Option<HumanDuration>,
     /// Interval while `fall` or `rise` is being counted, and while a step of a plan waits for the probe.
-    #[serde(default)]
     pub fast_interval: Option<HumanDuration>,
     /// Time limit for one attempt.
-    #[serde(default)]
     pub timeout: Option<HumanDuration>,
     /// Number of consecutive failed attempts that make the target down.
-    #[serde(default)]
     pub fall: Option<u32>,
     /// Number of consecutive successful attempts that make the target up.
-    #[serde(default)]
     pub rise: Option<u32>,
     /// Maximum age of a vote. An older vote does not count.
-    #[serde(default)]
     pub max_age: Option<HumanDuration>,
     /// Overrides the result for single causes, for example `{ slow = "degraded" }`. `failoverd probes KIND` lists the
     /// causes and their defaults. A cause on failoverd's own side never means down.
@@ -403,10 +377,8 @@ pub struct Anchors {
     #[serde(default = "default_one")]
     pub at_least: u32,
     /// Time from the start of one attempt to the start of the next (default: that of `[defaults.probe]`).
-    #[serde(default)]
     pub interval: Option<HumanDuration>,
     /// Time limit for one attempt (default: that of `[defaults.probe]`).
-    #[serde(default)]
     pub timeout: Option<HumanDuration>,
 }
 
@@ -423,16 +395,12 @@ pub struct Scenario {
     pub severity: Severity,
     /// Service that the scenario fails over (default: the daemon's name; with several daemons, the name of the first
     /// one). Each service fails over independently of the others, at the same time.
-    #[serde(default)]
     pub service: Option<String>,
     /// Mode of this scenario (default: the daemon's mode). It can only be more cautious than the daemon's.
-    #[serde(default)]
     pub mode: Option<Mode>,
     /// What to do if nobody has approved or denied by the decision deadline: `hold` (default) or `failover`.
-    #[serde(default)]
     pub on_no_answer: Option<OnNoAnswer>,
     /// Number of people who must approve a failover, or request it by hand (default 1, at most 5).
-    #[serde(default)]
     #[schemars(range(min = 1, max = 5))]
     pub approvals: Option<u32>,
     /// The scenario is triggered while this condition is met. The name of a probe or group means that it is down.
@@ -448,56 +416,50 @@ pub struct Scenario {
     pub confirm_for: HumanDuration,
     /// Gives a failover at a lower layer time to repair the outage first, for example RDS Multi-AZ, Sentinel or
     /// Patroni.
-    #[serde(default)]
     pub local_failover_first: Option<LowerLayersFirst>,
     /// Recovery time objective (default: that of the severity).
-    #[serde(default)]
     pub rto: Option<HumanDuration>,
     /// Recovery point objective: the maximum data loss, as a duration (default: that of the severity). It requires
     /// `replication`, or a plan that restores a backup whose `max_age` is no longer.
-    #[serde(default)]
     pub rpo: Option<HumanDuration>,
     /// The standbys whose probes are used to predict the data loss.
     #[serde(default)]
     pub replication: Vec<Replication>,
     /// Whether a standby in `replication` that still receives data from its primary blocks the failover (default true).
     /// Set it to `false` if a standby follows another standby.
-    #[serde(default)]
     pub replica_veto: Option<bool>,
     /// Plan to run. Without a plan, the scenario only alerts.
-    #[serde(default)]
     pub plan: Option<String>,
     /// In mode `auto`, starts `failback` once `when` has not been met for this long (default: it never starts by
     /// itself). If that run is aborted, an operator must start the next one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub failback_after: Option<HumanDuration>,
     /// Plan that moves the service back after its region has recovered. Start it with `failoverd failback SCENARIO`.
-    #[serde(default)]
     pub failback: Option<String>,
     /// Plan that fences the old primary if it returns after a failover and accepts writes beside the new one. It starts
     /// at once, but only in mode `auto`. Its `postgres.fence` step names the old primary.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub fence_returned: Option<String>,
     /// For a service with `regions`: the region that this scenario watches. The scenario is dormant unless that region
     /// is active.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
     /// For a service with `regions`: the region that `plan` moves the service to.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
     /// Plan of `failoverd switchover` from `from` to `to`. It is undone if it fails before the promotion.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub switchover: Option<String>,
     /// Plan that stops writes in `to`. It starts at once if that region returns with a writable database.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub fence: Option<String>,
     /// Plan that makes `to` a standby of `from`. In mode `auto` it starts when `to` has returned, otherwise with
     /// `failoverd reprotect`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub reprotect: Option<String>,
     /// Condition under which `to` has returned (default: its databases respond). Here the name of a probe means that it
     /// is up.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub reprotect_when: Option<ConditionConfig>,
 }
 
@@ -518,7 +480,6 @@ pub struct Replication {
     /// Probe of the standby.
     pub standby: String,
     /// Probe of the standby's primary. It also shows whether commits wait for the standby.
-    #[serde(default)]
     pub primary: Option<String>,
 }
 
@@ -557,21 +518,15 @@ impl<'de> Deserialize<'de> for ConditionConfig {
 #[serde(deny_unknown_fields)]
 pub struct ConditionTable {
     /// All of these conditions must be met.
-    #[serde(default)]
     pub all: Option<Vec<ConditionConfig>>,
     /// At least one of these conditions must be met.
-    #[serde(default)]
     pub any: Option<Vec<ConditionConfig>>,
     /// With `of`: the total weight of the conditions that must be met.
-    #[serde(default)]
     pub at_least: Option<u32>,
     /// With `at_least`: the conditions whose weights are added up.
-    #[serde(default)]
     pub of: Option<Vec<ConditionConfig>>,
     /// A probe or group, written as in the text form.
-    #[serde(default)]
     pub probe: Option<String>,
     /// Weight of this condition in an `at_least` (default 1).
-    #[serde(default)]
     pub weight: Option<u32>,
 }

@@ -32,7 +32,6 @@ pub struct Control {
 #[serde(deny_unknown_fields)]
 pub struct Metrics {
     /// `address:port` to listen on (default `127.0.0.1:9464`). `""` turns it off.
-    #[serde(default)]
     pub listen: Option<String>,
 }
 
@@ -42,11 +41,9 @@ pub struct Metrics {
 #[serde(deny_unknown_fields)]
 pub struct HealthSwitches {
     /// `address:port` to listen on. `""` (default) turns it off.
-    #[serde(default)]
     pub listen: Option<String>,
     /// Directory in which the state of the switches is stored. It must be on a disk that outlives the daemon (default
     /// `/var/lib/failoverd/health`; with a declared `traffic.health_switch`, `health` beside the SQLite state).
-    #[serde(default)]
     pub directory: Option<PathBuf>,
     /// The switches. A `health_switch.set` step turns one of them on or off. Those of declared services need no entry.
     #[serde(default)]
@@ -145,11 +142,9 @@ impl Default for Recording {
 #[serde(deny_unknown_fields)]
 pub struct Log {
     /// Filter in the syntax of `tracing`, for example `info` or `failoverd=debug,info` (default `info`).
-    #[serde(default)]
     pub filter: Option<String>,
     /// Format of the log. `auto` (default) writes text for people on a terminal, journald priorities under systemd, and
     /// JSON everywhere else.
-    #[serde(default)]
     pub format: Option<LogFormat>,
 }
 

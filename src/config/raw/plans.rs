@@ -14,17 +14,14 @@ use providers::{ActionConfig, Family, with_actions};
 #[serde(deny_unknown_fields)]
 pub struct PlanTable {
     /// Purpose of the plan, in one line.
-    #[serde(default)]
     pub description: Option<String>,
     /// Recovery time objective if the plan is run by hand and no scenario names it (default: the expected duration of
     /// the plan).
-    #[serde(default)]
     pub rto: Option<HumanDuration>,
     /// Parameters whose values are given when the plan is run: `failoverd execute PLAN --set NAME=VALUE`.
     #[serde(default)]
     pub parameters: BTreeMap<String, ParameterTable>,
     /// Once this step has started, the run cannot be aborted and nothing is undone (default: the first promotion).
-    #[serde(default)]
     pub point_of_no_return: Option<String>,
     /// The steps. In a list, each step follows the one before, and `{ parallel = [ … ] }` is a group that runs side by
     /// side. In a table, by name, the steps run side by side unless `after` orders them.
@@ -34,11 +31,10 @@ pub struct PlanTable {
     pub drills: BTreeMap<String, DrillTable>,
     /// How often a drill of the plan must pass. If none has passed for this long, `failoverd matrix` shows the plan as
     /// overdue.
-    #[serde(default)]
     pub drill_every: Option<HumanDuration>,
     /// When the plan runs by itself, as a backup does: minute, hour, day of month, month, day of week, and a time zone
     /// (default: UTC). It may not move, fence or scale anything, or wait for a person. Only a failure pages.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub schedule: Option<String>,
     /// Warnings of `failoverd check` about this plan and its scenarios that you have considered, and accept.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -80,7 +76,6 @@ pub struct ParameterTable {
     #[serde(default, rename = "type")]
     pub kind: ParameterKind,
     /// Value if none is given. If a scenario names the plan, every parameter needs a default.
-    #[serde(default)]
     pub default: Option<serde_json::Value>,
     /// Allowed values (default: any value of the type).
     #[serde(default)]
@@ -128,18 +123,14 @@ pub struct Step {
     #[serde(default)]
     pub after: Vec<String>,
     /// Time limit for the whole step.
-    #[serde(default)]
     pub timeout: Option<HumanDuration>,
     /// How often a change is attempted, and how long to wait between attempts.
-    #[serde(default)]
     pub retry: Option<Retry>,
     /// What happens if the step fails. `park` (default): the step stops, and an operator is paged. `continue` (default
     /// for notifications): the run goes on without the step. `compensate`: the run is aborted, and its changes are
     /// undone in reverse order; after the point of no return the step stops instead.
-    #[serde(default)]
     pub on_error: Option<OnError>,
     /// Expected duration of the step. It is used until past runs have measured it.
-    #[serde(default)]
     pub estimate: Option<HumanDuration>,
     /// Derives the default `timeout` from the action: six times its estimate, and at least that of `[defaults.step]`
     /// (default: true in a list, false in a table).
@@ -147,10 +138,8 @@ pub struct Step {
     pub auto_timing: bool,
     /// Condition, or list of conditions that must all be met. If they are not met when the step's turn comes, the step
     /// is skipped.
-    #[serde(default)]
     pub when: Option<WhenConfig>,
     /// Limits the step to one kind of run: `graceful` (drain, demote) or `ungraceful`. In the other kind it is skipped.
-    #[serde(default)]
     pub only_in: Option<RunKind>,
     /// Runs the step after the recovery. It does not count for the RTO.
     #[serde(default)]
@@ -158,47 +147,39 @@ pub struct Step {
     /// Marks a step that gives a region of a declared service its size. The daemon repeats it until it is done, also
     /// after a move by hand. A `shrink`, `release`, `disconnect` or `rejoin` does not run with its plan, but after clients
     /// have moved.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub sizing: Option<Adjustment>,
     /// What happens if this fence fails. `required` (default): the steps after it wait until the fence is confirmed.
     /// `best-effort`: the run continues without it.
-    #[serde(default)]
     pub fence: Option<FenceNeed>,
     /// ARN of a role that failoverd assumes for the AWS calls of this step, for example in the account that owns the DNS
     /// zone (default: its own credentials). It can also stand among the parameters of the action.
-    #[serde(default)]
     pub role_arn: Option<String>,
     /// External ID that the role asks for.
-    #[serde(default)]
     pub external_id: Option<String>,
     /// Profile of the shared AWS configuration files to use. With `role_arn`, it is the profile that assumes the role.
-    #[serde(default)]
     pub profile: Option<String>,
     /// Runs the step once for each of these items. `{ item = "value" }` stands for the item, and `{ item = "FIELD" }`
     /// for a field of an item that is a table.
     #[serde(default)]
     pub for_each: Vec<serde_json::Value>,
     /// With `for_each`: the number of items that must succeed (default: the `on_error` of each item decides).
-    #[serde(default)]
     pub minimum_success: Option<u32>,
     /// Runs the steps of another plan.
-    #[serde(default)]
     pub run_plan: Option<RunPlan>,
     /// A manual task.
-    #[serde(default)]
     pub task: Option<Task>,
     /// Gives a role of a target to another server. In a step that restores, it makes the copy the primary.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub switch: Option<Box<SwitchTable>>,
     /// Role that the instance which this step creates gets, for example `ledger.replica`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub becomes: Option<String>,
     /// Generated when `[targets]` is expanded.
     #[serde(default, skip_serializing_if = "StepRoles::is_empty")]
     #[schemars(skip)]
     pub roles: StepRoles,
     /// Generated when `for_each` or `run_plan` is expanded.
-    #[serde(default)]
     #[schemars(skip)]
     pub gather: Option<Gather>,
     /// Generated when `run_plan` is expanded.
@@ -206,13 +187,10 @@ pub struct Step {
     #[schemars(skip)]
     pub scope: Scope,
     /// Waits until a probe is up.
-    #[serde(default)]
     pub verify: Option<Box<VerifyAction>>,
     /// Waits for an approval.
-    #[serde(default)]
     pub approval: Option<Box<Approval>>,
     /// Waits for this long.
-    #[serde(default)]
     pub wait: Option<HumanDuration>,
 }
 }
@@ -253,7 +231,6 @@ pub struct Task {
     /// Description of the task.
     pub message: String,
     /// How often people are reminded (default: never during the run, once a day after it).
-    #[serde(default)]
     pub remind: Option<HumanDuration>,
 }
 
@@ -324,7 +301,7 @@ pub struct WhenParameter {
     /// The value, or a list of values of which it must have one.
     pub is: serde_json::Value,
     /// Its value in a child plan.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(skip)]
     pub given: Option<serde_json::Value>,
 }

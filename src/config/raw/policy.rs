@@ -31,28 +31,22 @@ impl Default for Quorum {
 #[serde(deny_unknown_fields)]
 pub struct Policy {
     /// No scenario starts a run for this long after the start of the daemon. A failover by hand is still possible.
-    #[serde(default)]
     pub startup_grace: Option<HumanDuration>,
     /// No scenario starts a run for this long after the last failover of the same service ended. A failover by hand is
     /// still possible.
-    #[serde(default)]
     pub cool_down: Option<HumanDuration>,
     /// Maximum number of failovers within `failover_window`. Services that fail together count as one. A failover by
     /// hand is still possible.
-    #[serde(default)]
     pub failover_limit: Option<u32>,
     /// Period for which `failover_limit` applies.
-    #[serde(default)]
     pub failover_window: Option<HumanDuration>,
     /// Maximum number of services that fail over at the same time (default: no limit). A limit makes a large outage
     /// longer; `check` shows by how much.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub failovers_at_once: Option<u32>,
     /// How long the daemon only observes after a clock jump or a stall of its main loop (tilt).
-    #[serde(default)]
     pub tilt_for: Option<HumanDuration>,
     /// Safety factor for the expected duration of a plan, at least 1.0: `decide_by = deadline − budget × safety`.
-    #[serde(default)]
     pub safety: Option<f64>,
     /// How to handle a probe that changes between up and down again and again.
     #[serde(default)]
@@ -65,22 +59,16 @@ pub struct Policy {
 #[serde(deny_unknown_fields)]
 pub struct FlapDampingTable {
     /// `false` turns flap damping off.
-    #[serde(default)]
     pub enabled: Option<bool>,
     /// Time in which the penalty halves.
-    #[serde(default)]
     pub half_life: Option<HumanDuration>,
     /// A probe is suppressed when its penalty exceeds this value.
-    #[serde(default)]
     pub suppress: Option<u32>,
     /// A probe is no longer suppressed when its penalty falls below this value.
-    #[serde(default)]
     pub reuse: Option<u32>,
     /// Maximum time that a probe stays suppressed after its last change.
-    #[serde(default)]
     pub max_suppress: Option<HumanDuration>,
     /// A probe is no longer suppressed once it has been down for this long without interruption, since a real outage
     /// may begin with flapping.
-    #[serde(default)]
     pub steady_for: Option<HumanDuration>,
 }

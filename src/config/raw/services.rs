@@ -14,12 +14,12 @@ use providers::notify::receivers::s3::NotifyS3;
 
 /// A service: what fails over together. Declare its `regions`, `health`, `database`, `compute` and `traffic`, and
 /// failoverd generates its probes, scenarios and plans. Scenarios that you write yourself name it in `service`.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Service {
     /// Service-level objective: the share of `window` in which the service must be available, for example `99.95%`. It
     /// must be above 0% and below 100%.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slo: Option<SloTarget>,
     /// Period for which the objective applies, ending now.
     #[serde(default = "default_window")]
@@ -35,7 +35,6 @@ pub struct Service {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub traffic_probes: BTreeMap<String, String>,
     /// Switches the service over to its next region on a schedule.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub switchover: Option<ScheduledSwitchover>,
 }
 
@@ -49,7 +48,6 @@ pub struct ScheduledSwitchover {
     #[serde(default)]
     pub blocked: Vec<DrillBlocked>,
     /// How long before a switchover people are notified (default 1h; `0s`: not at all).
-    #[serde(default)]
     pub announce: Option<HumanDuration>,
 }
 
@@ -76,13 +74,10 @@ pub struct AuditTable {
 #[serde(deny_unknown_fields)]
 pub struct JournalTable {
     /// Records older than this are moved into compressed files, once a day.
-    #[serde(default)]
     pub archive_after: Option<HumanDuration>,
     /// Folder of the files (default: the path of the state with `.archive` added).
-    #[serde(default)]
     pub folder: Option<PathBuf>,
     /// Bucket that the files are moved to. To read them again, copy them back into the folder.
-    #[serde(default)]
     pub s3: Option<NotifyS3>,
 }
 

@@ -10,19 +10,14 @@ use kernel::model::{DutyFrom, EscalateUntil, HumanDuration};
 #[serde(deny_unknown_fields)]
 pub struct SeverityTable {
     /// Recovery time objective for scenarios of this severity that set none.
-    #[serde(default)]
     pub rto: Option<HumanDuration>,
     /// Recovery point objective for scenarios of this severity that have `replication` and set none.
-    #[serde(default)]
     pub rpo: Option<HumanDuration>,
     /// Time limit for a response (`ack`, `approve` or `deny`), counted from the opening of the incident.
-    #[serde(default)]
     pub respond_within: Option<HumanDuration>,
     /// How often people get an update until the incident is over.
-    #[serde(default)]
     pub update_every: Option<HumanDuration>,
     /// Receivers for incidents of this severity (default: all except those that only `escalate` names).
-    #[serde(default)]
     pub routes: Option<Vec<String>>,
     /// Escalation levels: who is notified next while nobody responds.
     #[serde(default)]
@@ -42,7 +37,6 @@ pub struct RungTable {
     /// Time after the opening of the incident at which this level is notified.
     pub after: HumanDuration,
     /// Name of the level in your own words, for example `L1`.
-    #[serde(default)]
     pub to: Option<String>,
     /// Receivers of this level.
     pub routes: Vec<String>,
@@ -61,6 +55,5 @@ pub struct DutyTable {
     /// Description of the work, in your own words.
     pub message: String,
     /// How long before the end of this time people are reminded (default: a quarter of `after`).
-    #[serde(default)]
     pub remind_before: Option<HumanDuration>,
 }

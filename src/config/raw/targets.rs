@@ -17,7 +17,6 @@ pub struct TargetTable {
     #[serde(default)]
     pub servers: BTreeMap<String, Value>,
     /// `postgres` (default) or `mysql`: how a restore with `switch` checks the copy.
-    #[serde(default)]
     pub engine: Option<String>,
     /// Parameters of actions, probes and receivers.
     #[serde(flatten)]
@@ -39,25 +38,18 @@ fn add_follows(schema: &mut Schema) {
 #[serde(deny_unknown_fields)]
 pub struct SwitchTable {
     /// The role that changes: `NAME.ROLE`, or `NAME` for the primary.
-    #[serde(default)]
     pub target: Option<String>,
     /// The role with which it exchanges its server.
-    #[serde(default)]
     pub to: Option<String>,
     /// Its new server: `HOST` or `HOST:PORT`, also from a parameter or an output.
-    #[serde(default)]
     pub host: Option<Value>,
     /// Region of `host` (default: that of the former server).
-    #[serde(default)]
     pub region: Option<String>,
     /// In a restore: a query that must return 0 on the copy, or the parameters of `postgres.sql` or `mysql.query`.
-    #[serde(default)]
     pub check: Option<Value>,
     /// In a restore: the question before the switch, or `false` to ask none.
-    #[serde(default)]
     pub confirm: Option<SwitchOption>,
     /// In a restore: `best-effort` (default), `required`, or `false` to leave the old primary as it is.
-    #[serde(default)]
     pub fence: Option<SwitchOption>,
 }
 

@@ -17,7 +17,6 @@ pub struct Witness {
     /// URL at which the vantage is asked for its votes: `https://host:port`.
     pub url: String,
     /// `address:port` on which the vantage listens (default: the port of `url` on every address).
-    #[serde(default)]
     pub listen: Option<String>,
 }
 

@@ -28,7 +28,7 @@ pub enum Command {
         #[serde(flatten)]
         scope: MaintenanceScope,
         duration: HumanDuration,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         reason: Option<String>,
     },
     EndMaintenance {
@@ -43,11 +43,9 @@ pub enum Command {
     },
     Approve {
         incident: IncidentId,
-        #[serde(default)]
         plan_hash: Option<PlanHash>,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         epoch: Option<Epoch>,
-        #[serde(default)]
         allow_data_loss: Option<HumanDuration>,
     },
     AnswerMany {
@@ -59,11 +57,11 @@ pub enum Command {
     },
     ApproveEvent {
         event: EventName,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         version: Option<RequestVersion>,
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         except: Vec<ServiceName>,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         allow_data_loss: Option<HumanDuration>,
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         allow_unknown_loss: bool,
@@ -90,14 +88,14 @@ pub enum Command {
     Declare {
         severity: Severity,
         what: String,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         since: Option<WallTime>,
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         public: bool,
     },
     Close {
         incident: IncidentId,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         note: Option<String>,
     },
     Deny {
@@ -105,7 +103,6 @@ pub enum Command {
     },
     Failover {
         scenario: ScenarioName,
-        #[serde(default)]
         allow_data_loss: Option<HumanDuration>,
     },
     Failback {
@@ -114,18 +111,18 @@ pub enum Command {
         discard: bool,
     },
     Switchover {
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         service: Option<ServiceName>,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         region: Option<RegionName>,
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         except: Vec<ServiceName>,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         to: Option<RegionName>,
     },
     Reprotect {
         service: ServiceName,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         region: Option<RegionName>,
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         discard: bool,
@@ -136,58 +133,49 @@ pub enum Command {
         parameters: Arguments,
         #[serde(default)]
         kind: RunKind,
-        #[serde(default)]
         allow_data_loss: Option<HumanDuration>,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         incident: Option<IncidentId>,
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         anyway: bool,
     },
     Drill {
         plan: PlanName,
-        #[serde(default)]
         target: Option<DrillTarget>,
     },
     Abort {
-        #[serde(default)]
         run: Option<RunId>,
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         all: bool,
     },
     StepRetry {
-        #[serde(default)]
         run: Option<RunId>,
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         all: bool,
         step: StepName,
     },
     StepSkip {
-        #[serde(default)]
         run: Option<RunId>,
         step: StepName,
     },
     StepDone {
-        #[serde(default)]
         run: Option<RunId>,
         step: StepName,
-        #[serde(default)]
         note: Option<String>,
     },
     DutyDone {
         incident: IncidentId,
         duty: DutyName,
-        #[serde(default)]
         note: Option<String>,
     },
     HandOver {
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         to: Option<VantageId>,
     },
     LeadWithoutCluster,
     Grade {
         incident: IncidentId,
         grade: Grade,
-        #[serde(default)]
         note: Option<String>,
     },
     TokenCreate {
@@ -195,7 +183,7 @@ pub enum Command {
         role: Role,
         expires: HumanDuration,
         hash: String,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         person: Option<String>,
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         program: bool,
@@ -211,7 +199,6 @@ pub enum Command {
         until: WallTime,
     },
     StepApprove {
-        #[serde(default)]
         run: Option<RunId>,
         step: StepName,
     },

@@ -94,10 +94,10 @@ pub(crate) struct Detector {
     /// The first failed observation since the last success. It is not a vote, so dropping votes after a stall keeps it.
     failing_since: Option<MonoTime>,
     /// The duration of that failed attempt, unless it timed out.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     failed_after: Option<Duration>,
     /// The number of further attempts without an answer after which a failing target no longer counts as answering.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     answering_for: Option<NonZeroU32>,
     /// The start of the newest observation that supports the concluded health.
     seen: MonoTime,
@@ -111,7 +111,7 @@ pub(crate) struct Detector {
     #[serde(default, deserialize_with = "crate::model::detection::facts::deserialize_stored")]
     pub(crate) facts: Option<Box<ProbeFacts>>,
     /// The time at which `facts` was reported.
-    #[serde(rename = "told_at", default)]
+    #[serde(rename = "told_at")]
     pub(crate) facts_at: Option<MonoTime>,
     /// The target's log positions.
     pub(crate) positions: Sparse<Positions>,
@@ -133,48 +133,42 @@ pub(crate) struct Detector {
     #[serde(rename = "trail", default)]
     pub(crate) log_history: Sparse<LogHistory>,
     /// Replica only: the position up to which it has the log.
-    #[serde(default)]
     pub(crate) received: Option<Box<ReplicaPosition>>,
     /// The last time that the target was observed as a replica.
-    #[serde(default)]
     pub(crate) replica_at: Option<MonoTime>,
     /// The last time that it was observed to stream from a primary.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) streamed_at: Option<MonoTime>,
     /// Primary only: the last time that it went backwards.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) setback: Option<Box<Setback>>,
     /// Primary only: the period in which an earlier process saw it down.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) earlier_downtime: Option<Box<Range<MonoTime>>>,
     /// The last time at which another server process answered than before.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) restarted_at: Option<MonoTime>,
     /// Replica only: its lag as the journal has it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) earlier_lag: Option<Box<EarlierLag>>,
     /// Primary only: true if it refused writes already before the restart that has left it held.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) was_fenced_before_hold: bool,
     /// Replica only: its identity at its source. `source` holds the source's address.
-    #[serde(default)]
     pub(crate) follower: Option<Box<Follower>>,
-    #[serde(default)]
     pub(crate) source: Option<String>,
     /// The time at which the target was found empty under a new history, because its primary restarted without data.
-    #[serde(rename = "emptied", default)]
+    #[serde(rename = "emptied")]
     pub(crate) emptied_at: Option<MonoTime>,
     /// The last reported cluster identity.
-    #[serde(default)]
     pub(crate) cluster: Option<String>,
     /// Primary only: the standbys that commits last waited for, and the time of that observation.
-    #[serde(default)]
     waits_for: Option<Box<(MonoTime, WaitsFor)>>,
     /// Primary only: what its provider last reported about its own failover.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) local_failover: Option<Box<LocalFailoverReport>>,
     /// Primary only: the start of the last attempt at which its operator was restarting it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) restarting_at: Option<MonoTime>,
     /// The number of consecutive degraded responses. `healthy_streak` counts the healthy ones.
     #[serde(rename = "unwell")]

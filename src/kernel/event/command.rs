@@ -32,7 +32,7 @@ pub enum OperatorCommand {
         /// The length of the window.
         duration: HumanDuration,
         /// An optional reason.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         reason: Option<String>,
     },
     /// End the maintenance windows that are limited to these services and probes.
@@ -49,13 +49,11 @@ pub enum OperatorCommand {
     Approve {
         incident: IncidentId,
         /// The hash of the plan that the approver was shown. The command is rejected if the plan has changed.
-        #[serde(default)]
         plan_hash: Option<PlanHash>,
         /// The epoch that the approver was shown. The command is rejected if the epoch has changed.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         epoch: Option<Epoch>,
         /// The accepted data loss.
-        #[serde(default)]
         allow_data_loss: Option<HumanDuration>,
     },
     /// Respond to several approval requests at once. The engine evaluates once, after applying all responses.
@@ -72,13 +70,13 @@ pub enum OperatorCommand {
         event: EventName,
         /// The version of the request that the approver was shown. Services that went down later are left out, and the
         /// command is rejected if a plan has changed.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         version: Option<RequestVersion>,
         /// The services to leave out.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         except: Vec<ServiceName>,
         /// The data loss accepted for the services whose predicted loss is above their RPO.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         allow_data_loss: Option<HumanDuration>,
         /// True to accept a data loss of unknown size.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -113,14 +111,14 @@ pub enum OperatorCommand {
     ResumeRuns { runs: Vec<RunId> },
     /// Cancels the commands that wait for another approver or for their turn: those of one service's unit, or all.
     DenyOrders {
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         service: Option<ServiceName>,
     },
     /// Moves one of several services, as soon as those that it depends on have moved.
     MoveAfter {
         scenario: ScenarioName,
         kind: OrderedMove,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         allow_data_loss: Option<HumanDuration>,
         /// The services that must move first.
         #[serde(default)]
@@ -138,7 +136,7 @@ pub enum OperatorCommand {
         /// A one-line summary.
         what: String,
         /// The start time; `None` means now.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         since: Option<WallTime>,
         /// True to also notify customers and the status page.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -148,7 +146,7 @@ pub enum OperatorCommand {
     Close {
         incident: IncidentId,
         /// An optional note.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         note: Option<String>,
     },
     /// Deny the failover.
@@ -157,7 +155,6 @@ pub enum OperatorCommand {
     Failover {
         scenario: ScenarioName,
         /// The accepted data loss.
-        #[serde(default)]
         allow_data_loss: Option<HumanDuration>,
     },
     /// Fail a service back to its home region.
@@ -171,23 +168,23 @@ pub enum OperatorCommand {
     /// Move a service, or all services of a region, to another region without losing a write.
     Switchover {
         /// The service; `None` if `region` is set.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         service: Option<ServiceName>,
         /// The region whose services move, in the order of their dependencies.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         region: Option<RegionName>,
         /// The services of `region` that stay.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         except: Vec<ServiceName>,
         /// The target region; `None` means the one that a failover would choose.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         to: Option<RegionName>,
     },
     /// Make a region that has returned a standby of the active region.
     Reprotect {
         service: ServiceName,
         /// The region; `None` means each one that needs it.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         region: Option<RegionName>,
         /// True to discard writes that only this region has if they cannot be saved.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -203,10 +200,9 @@ pub enum OperatorCommand {
         #[serde(default)]
         kind: RunKind,
         /// The accepted data loss.
-        #[serde(default)]
         allow_data_loss: Option<HumanDuration>,
         /// The incident whose report includes the run.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         incident: Option<IncidentId>,
         /// True to start even if a step is known in advance to fail.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -216,13 +212,11 @@ pub enum OperatorCommand {
     Drill {
         plan: PlanName,
         /// The drill target; may be `None` if the plan has only one.
-        #[serde(default)]
         target: Option<DrillTarget>,
     },
     /// Stop a run and undo its completed steps. Rejected after the point of no return.
     Abort {
         /// The run; `None` is the active one.
-        #[serde(default)]
         run: Option<RunId>,
         /// True to abort every run that can be aborted.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -231,7 +225,6 @@ pub enum OperatorCommand {
     /// Retry a stopped step.
     StepRetry {
         /// The run; `None` is the active one.
-        #[serde(default)]
         run: Option<RunId>,
         /// True to retry the step in every run in which it is stopped.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -241,18 +234,15 @@ pub enum OperatorCommand {
     /// Skip a stopped step.
     StepSkip {
         /// The run; `None` is the active one.
-        #[serde(default)]
         run: Option<RunId>,
         step: StepName,
     },
     /// Mark a `task` step as done, including one that a finished run left open.
     StepDone {
         /// The run; `None` is the active one, or the one that left the task open.
-        #[serde(default)]
         run: Option<RunId>,
         step: StepName,
         /// An optional note.
-        #[serde(default)]
         note: Option<String>,
     },
     /// Mark a duty of an incident as done.
@@ -260,13 +250,12 @@ pub enum OperatorCommand {
         incident: IncidentId,
         duty: DutyName,
         /// An optional note.
-        #[serde(default)]
         note: Option<String>,
     },
     /// Cluster only: hand leadership over to another member.
     HandOver {
         /// The successor; `None` means whichever member acquires the lease first.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         to: Option<VantageId>,
     },
     /// Let this member lead while etcd is unavailable, for manually started runs only.
@@ -276,7 +265,6 @@ pub enum OperatorCommand {
         incident: IncidentId,
         grade: Grade,
         /// An optional explanation.
-        #[serde(default)]
         note: Option<String>,
     },
     /// Create an API token.
@@ -290,7 +278,7 @@ pub enum OperatorCommand {
         /// The SHA-256 of its secret, in hexadecimal.
         hash: String,
         /// The person for whom it is created, if that is not its creator.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         person: Option<String>,
         /// True for a program's token, which is never one of several approvers.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -312,7 +300,6 @@ pub enum OperatorCommand {
     /// Approve an `approval` step.
     StepApprove {
         /// The run; `None` is the active one.
-        #[serde(default)]
         run: Option<RunId>,
         step: StepName,
     },

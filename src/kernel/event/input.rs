@@ -62,7 +62,7 @@ pub enum EngineEvent {
         /// The call's outcome.
         outcome: CallOutcome,
         /// What the call has found in its way.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         blocker: Option<Blocker>,
     },
     /// An operator issued a command. The reply is among the effects of the same `process` call.
@@ -127,7 +127,7 @@ pub enum EngineEvent {
         /// The records in order, starting with the next expected one.
         records: Vec<JournalRecord>,
         /// An upper bound on the records' age that does not depend on wall clocks; `None` if unknown.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         within: Option<Duration>,
     },
     /// The member now runs standalone, after [`Command::LeadWithoutCluster`] was accepted.

@@ -12,7 +12,7 @@ pub struct Answer {
     /// A human-readable line.
     pub text: String,
     /// The run that the command started or affected.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub run: Option<RunId>,
 }
 

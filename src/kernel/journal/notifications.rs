@@ -23,7 +23,6 @@ pub struct NotificationState {
     /// The incident's follow-up duties.
     pub duties: Vec<DutyLedger>,
     /// The time and stage of the newest public status update for this incident.
-    #[serde(default)]
     pub public: Option<(WallTime, Stage)>,
 }
 

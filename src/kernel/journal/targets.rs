@@ -20,7 +20,7 @@ pub(crate) struct StoredRole {
     plan: PlanName,
     /// The server that probes and new runs use; `None` for the configured one. It follows `server` once the run has
     /// passed its last gate, because the guards compare the old primary with the new one until then.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     settled: Option<Assignment>,
 }
 

@@ -131,7 +131,7 @@ pub(crate) struct NotificationSchedule {
     #[serde(rename = "wake")]
     pub(crate) next_due: Option<MonoTime>,
     /// The journal's last sequence number when the task reminders were computed.
-    #[serde(rename = "reminded", default)]
+    #[serde(rename = "reminded")]
     pub(crate) reminders_computed_at_seq: Option<u64>,
 }
 

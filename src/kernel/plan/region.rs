@@ -42,7 +42,7 @@ pub struct TightestService {
     /// The service's recovery-time objective.
     pub rto: HumanDuration,
     /// The service that it waits for.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<ServiceName>,
 }
 

@@ -20,7 +20,7 @@ const MAX_DELAY: Duration = Duration::from_hours(24);
 pub struct BackupView {
     pub result: BackupResult,
     /// The time from which it is overdue, unless a test passes before. There is none without a schedule.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub overdue_at: Option<WallTime>,
 }
 

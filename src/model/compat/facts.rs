@@ -10,88 +10,68 @@ use serde::{Deserialize, Deserializer, Serialize};
 use crate::{Epoch, Follower, Fork, Lag, Measurement, OffsetUnit, ProbeFacts, Role, Symptom, WallTime};
 
 /// State that a target reports about itself.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Facts {
     /// Primary or replica.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<Role>,
     /// Replica only: the lag behind its primary. `None` while it is not streaming, because it cannot measure data that
     /// it has not received.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag: Option<Lag>,
     /// For a replica, true if it streams from its primary. For a primary, true if any replica streams from it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub streaming: Option<bool>,
     /// Streaming replica only: an upper bound on the time since the last message from its primary, by the replica's
     /// clock. This shows that the primary is alive, unlike `streaming`, which stays true for a while after the primary
     /// goes silent.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_message: Option<Duration>,
     /// Replica only: the data that it has not received from its source and would lose. The rest of `lag` is received
     /// but not yet replayed, which delays a promotion but loses nothing. `None` if the two cannot be distinguished.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing: Option<Lag>,
     /// Replica only: the data received but not yet replayed, deliberately or not. A promotion must replay it first.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to_replay: Option<Lag>,
     /// Primary only: true if each commit waits for a standby (`sync_state` of `sync` or `quorum`, and
     /// `synchronous_commit` at least `on`); `waits_for` names the standby. `None` while commits would wait but no
     /// standby is connected: they hang, and nothing is acknowledged.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub synchronous: Option<bool>,
     /// Primary only: the replicas without which it acknowledges no commit. Excludes replicas that can substitute for
     /// each other.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub waits_for: Vec<Follower>,
     /// Replica only: the identity under which it replicates from its source.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub follower: Option<Follower>,
     /// For a replica, the address of its source. For a `route` probe, the targets that a record has instead of its own.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
     /// Primary only: the time that the oldest commit has waited for a synchronous standby or for storage.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commits_hang: Option<Duration>,
     /// For a primary, true if it rejects writes because it was fenced. For a replica, false if it accepts writes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub read_only: Option<bool>,
     /// The replication position (PostgreSQL LSN, Redis offset, the number of MySQL GTIDs).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offset: Option<u64>,
     /// The unit of `offset` (default: bytes).
     #[serde(default, skip_serializing_if = "OffsetUnit::is_bytes")]
     pub offset_unit: OffsetUnit,
     /// The next transaction ID (PostgreSQL's snapshot `xmax`): the point that a replica has replayed to, or that a
     /// primary has assigned up to.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transaction: Option<u64>,
     /// Primary only: a counter of the completed transactions. While this is constant, nothing written to the log has
     /// been acknowledged to a client.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completed: Option<u64>,
     /// The history that the log belongs to (PostgreSQL's timeline, Redis' replication id). Positions in different
     /// histories are not comparable.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<String>,
     /// For a primary promoted since its server started: the position up to which it had received its former primary's
     /// log, in the unit of `offset`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promoted_at: Option<u64>,
     /// A promoted primary that could not replay all it had received: the position at which its replay ended.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replay_ended_at: Option<u64>,
     /// The start of its timeline, if the server allows reading it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fork: Option<Fork>,
     /// Commit time of the newest transaction, by the clock of the primary that committed it. For a promoted primary,
     /// that of the newest inherited transaction. `None` if commit times are not tracked.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_commit: Option<WallTime>,
     /// The cluster identifier (PostgreSQL's system identifier, Redis' replication id).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
     /// The number of keys (Redis).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<u64>,
     /// Settings that must be at least as large on a standby as on its primary, or the standby stops (PostgreSQL).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

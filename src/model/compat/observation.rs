@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Cause, CauseKind, Facts, Health, Meaning, ProbeObservation};
 
 /// The result of one probe attempt.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[cfg_attr(clippy, deprecated = "use `ProbeObservation`")]
@@ -17,10 +18,8 @@ pub enum Observation {
         /// Time from the start of the attempt to the response.
         latency: Duration,
         /// State that the target reported.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         facts: Option<Box<Facts>>,
         /// Set if the target is serving but degraded. This never counts as Down.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         degraded: Option<Cause>,
     },
     /// The target did not respond, or responded incorrectly.
@@ -28,7 +27,6 @@ pub enum Observation {
         /// The cause of the failure.
         cause: Cause,
         /// State that the target reported, if any.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         facts: Option<Box<Facts>>,
     },
     /// The check failed locally: socket, resolver, credentials, or a delay in this daemon.

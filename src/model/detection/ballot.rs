@@ -14,7 +14,6 @@ pub struct BallotRequest {
     /// Unique for each request. A response with a different nonce is rejected.
     pub nonce: Nonce,
     /// The latest change number that the requester has. The response may wait for a newer one.
-    #[serde(default)]
     pub known: Option<u64>,
     /// Maximum time that the response may wait, in milliseconds.
     #[serde(default)]
@@ -46,6 +45,7 @@ pub struct Ballot {
 }
 
 /// One vote on a ballot.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BallotVote {
@@ -60,9 +60,7 @@ pub struct BallotVote {
     /// Time since the newest underlying observation started, in milliseconds.
     pub age_ms: u64,
     /// For a Down vote, time since the first failed observation started, in milliseconds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_bad_ms: Option<u64>,
     /// The cause, if the target is not Up or is degraded.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<Cause>,
 }

@@ -40,98 +40,75 @@ pub struct Announcement {
 }
 
 /// State that a target reports about itself.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[doc(hidden)]
 pub struct ProbeFacts {
     /// Primary or replica.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<Role>,
     /// Replica only: the lag behind its primary. `None` while it is not streaming, because it cannot measure data that
     /// it has not received.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag: Option<Lag>,
     /// For a replica, true if it streams from its primary. For a primary, true if any replica streams from it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub streaming: Option<bool>,
     /// Streaming replica only: an upper bound on the time since the last message from its primary, by the replica's
     /// clock. This shows that the primary is alive, unlike `streaming`, which stays true for a while after the primary
     /// goes silent.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_message: Option<Duration>,
     /// Replica only: the data that it has not received from its source and would lose. The rest of `lag` is received
     /// but not yet replayed, which delays a promotion but loses nothing. `None` if the two cannot be distinguished.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing: Option<Lag>,
     /// Replica only: the data received but not yet replayed, deliberately or not. A promotion must replay it first.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to_replay: Option<Lag>,
     /// Replica only: the time that this replay would take at its measured rate, if that is more than a few seconds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replay_time: Option<Duration>,
     /// Primary only: true if each commit waits for a standby (`sync_state` of `sync` or `quorum`, and
     /// `synchronous_commit` at least `on`); `waits_for` names the standby. `None` while commits would wait but no
     /// standby is connected: they hang, and nothing is acknowledged.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub synchronous: Option<bool>,
     /// Primary only: the replicas without which it acknowledges no commit. Excludes replicas that can substitute for
     /// each other.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub waits_for: Vec<Follower>,
     /// Replica only: the identity under which it replicates from its source.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub follower: Option<Follower>,
     /// For a replica, the address of its source. For a `route` probe, the targets that a record has instead of its own.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
     /// Primary only: the time that the oldest commit has waited for a synchronous standby or for storage.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commits_hang: Option<Duration>,
     /// For a primary, true if it rejects writes because it was fenced. For a replica, false if it accepts writes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub read_only: Option<bool>,
     /// The replication position (PostgreSQL LSN, Redis offset, the number of MySQL GTIDs).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offset: Option<u64>,
     /// The unit of `offset` (default: bytes).
     #[serde(default, skip_serializing_if = "OffsetUnit::is_bytes")]
     pub offset_unit: OffsetUnit,
     /// The next transaction ID (PostgreSQL's snapshot `xmax`): the point that a replica has replayed to, or that a
     /// primary has assigned up to.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transaction: Option<u64>,
     /// Primary only: a counter of the completed transactions. While this is constant, nothing written to the log has
     /// been acknowledged to a client.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completed: Option<u64>,
     /// The history that the log belongs to (PostgreSQL's timeline, Redis' replication id). Positions in different
     /// histories are not comparable.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<String>,
     /// For a primary promoted since its server started: the position up to which it had received its former primary's
     /// log, in the unit of `offset`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promoted_at: Option<u64>,
     /// A promoted primary that could not replay all it had received: the position at which its replay ended.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replay_ended_at: Option<u64>,
     /// The start of its timeline, if the server allows reading it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fork: Option<Fork>,
     /// Commit time of the newest transaction, by the clock of the primary that committed it. For a promoted primary,
     /// that of the newest inherited transaction. `None` if commit times are not tracked.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_commit: Option<WallTime>,
     /// The cluster identifier (PostgreSQL's system identifier, Redis' replication id).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
     /// Identifies the running server, however it was reached. A clone has another one, and so has each restart.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub instance: Option<String>,
     /// Primary only: set if its manager sends the clients to it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub announcement: Option<Announcement>,
     /// The number of keys (Redis).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<u64>,
     /// Settings that must be at least as large on a standby as on its primary, or the standby stops (PostgreSQL).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -140,23 +117,19 @@ pub struct ProbeFacts {
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub symptoms: BTreeSet<Symptom>,
     /// Replica only: why its replication is broken, as far as the server says.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replication_error: Option<String>,
     /// The highest epoch that the target holds: zero if it holds none, and `None` if that was not read.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub epoch: Option<Epoch>,
     /// The names of the live daemons that may change the target and do not share this daemon's journal.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub other_daemons: Vec<String>,
     /// For a primary that is probed through its provider's API: the time that the provider's own failover within the
     /// region may take, or zero if it has none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub local_failover: Option<Duration>,
     /// True for a `route` probe, whose role is that of a primary while its destination gets the traffic.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_route: bool,
     /// For a `route` probe of a DNS record: the TTL that the record has now.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl: Option<Duration>,
     /// Finite values for people to read, such as a plugin's performance data. No decision depends on them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -207,13 +180,12 @@ pub struct Fork {
 }
 
 /// The identity of a replica as seen by its primary.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Follower {
     /// The replica's `application_name`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// The replication slot that it reads from.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slot: Option<String>,
 }
 
@@ -248,6 +220,6 @@ pub struct Lag {
     /// Age of the replica's newest transaction while the primary has newer ones; zero if the replica is caught up.
     pub time: Duration,
     /// Bytes that the replica has not applied, where known.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
 }

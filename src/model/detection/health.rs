@@ -35,6 +35,7 @@ impl fmt::Display for Health {
 }
 
 /// The result of one probe attempt.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[doc(hidden)]
@@ -44,10 +45,8 @@ pub enum ProbeObservation {
         /// Time from the start of the attempt to the response.
         latency: Duration,
         /// State that the target reported.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         facts: Option<Box<ProbeFacts>>,
         /// Set if the target is serving but degraded. This never counts as Down.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         degraded: Option<Cause>,
     },
     /// The target did not respond, or responded incorrectly.
@@ -55,7 +54,6 @@ pub enum ProbeObservation {
         /// The cause of the failure.
         cause: Cause,
         /// State that the target reported, if any.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         facts: Option<Box<ProbeFacts>>,
     },
     /// The check failed locally: socket, resolver, credentials, or a delay in this daemon.

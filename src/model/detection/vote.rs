@@ -40,7 +40,7 @@ pub struct VoteEvidence {
     /// The start time of the newest observation behind the vote.
     pub seen: WallTime,
     /// The cause, if the target is not Up.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub cause: Option<Cause>,
 }
 
@@ -93,18 +93,18 @@ pub struct ReplicationEvidence {
     pub primary_up: Option<WallTime>,
     /// The time since which the primary was observed down. `None` if it was not, in which case it may have accepted
     /// writes after this record.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub down_since: Option<WallTime>,
     /// True if every commit waited for this standby until the primary failed.
     pub synchronous: bool,
     /// The primary's last observed log position, in bytes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub written: Option<(WallTime, u64)>,
     /// The position that the standby had received at its last observation, in bytes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub received: Option<(WallTime, u64)>,
     /// The standby's source: the primary or an intermediate replica.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
 }
 

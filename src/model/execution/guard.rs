@@ -56,6 +56,6 @@ pub struct GuardStop {
     /// The guard that stopped the run.
     pub reason: StopReason,
     /// The data loss shown to operators, if known.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub loss: Option<HumanDuration>,
 }

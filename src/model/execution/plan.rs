@@ -26,7 +26,7 @@ pub struct Plan {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parameters: Vec<Parameter>,
     /// The recovery-time objective for manual runs of a plan that no scenario refers to.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub rto: Option<HumanDuration>,
 }
 
@@ -232,7 +232,7 @@ pub struct ActionSpec {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub syntax: BTreeMap<String, Syntax>,
     /// The role to assume for AWS calls.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub role: Option<Box<AwsRole>>,
     /// The parameters of `services::ActionConfig`, as JSON. References to parameters are resolved when the run starts,
     /// and references to outputs of earlier steps when the step starts.
@@ -240,16 +240,14 @@ pub struct ActionSpec {
 }
 
 /// The AWS identity of a step, probe or receiver: a role, a profile, or a role assumed by a profile.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct AwsRole {
     /// `arn:aws:iam::123456789012:role/dns`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub arn: Option<String>,
     /// A profile of the shared configuration files.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub profile: Option<String>,
     /// The external ID that the role requires, to prevent confused-deputy use. Not a secret.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external_id: Option<String>,
 }
 

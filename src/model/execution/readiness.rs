@@ -311,7 +311,7 @@ pub struct PlanReadiness {
     /// The dependency proof: each dependency of the plan, and whether it would be lost with those regions.
     pub proof: Vec<Finding>,
     /// The last time that the plan was ready.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub last_good: Option<WallTime>,
     /// The changes since then.
     #[serde(default)]

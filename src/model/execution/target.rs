@@ -26,7 +26,7 @@ pub struct Assignment {
     /// `host` or `host:port`.
     pub address: String,
     /// The server's region.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub region: Option<String>,
 }
 
@@ -42,7 +42,7 @@ pub struct RoleServer {
     /// `host` or `host:port`, or a reference to a parameter or an output.
     pub address: Value,
     /// The server's region.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub region: Option<String>,
 }
 

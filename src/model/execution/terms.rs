@@ -24,7 +24,7 @@ pub struct Terms {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub when: Vec<StepGuard>,
     /// Restricts the step to one kind of run.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub only_in: Option<RunKind>,
     /// True if the step follows the recovery and does not count towards the RTO.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

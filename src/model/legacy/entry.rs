@@ -34,7 +34,7 @@ pub enum Entry {
     LeaderChanged {
         member: VantageId,
         term: Term,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         epoch: Option<Epoch>,
         #[serde(default, skip_serializing_if = "is_zero")]
         more: u64,
@@ -59,11 +59,11 @@ pub enum Entry {
         votes: Vec<VoteEvidence>,
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         replication: Vec<ReplicationEvidence>,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         extent: Option<Extent>,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         objectives: Option<Objectives>,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         declared: Option<Declaration>,
     },
     ExtentSeen {
@@ -81,9 +81,9 @@ pub enum Entry {
     Decided {
         incident: IncidentId,
         decision: Decision,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         choice: Option<Choice>,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         outlook: Option<Outlook>,
     },
     ApprovalAsked {
@@ -91,7 +91,7 @@ pub enum Entry {
         plan_hash: PlanHash,
         epoch: Epoch,
         until: WallTime,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         without_quorum: Option<String>,
     },
     ApprovalAnswered {
@@ -103,7 +103,7 @@ pub enum Entry {
         allow_data_loss: Option<HumanDuration>,
         #[serde(default)]
         loss_shown: LossShown,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         predicted: Option<PredictedLoss>,
     },
     Escalated {
@@ -120,7 +120,7 @@ pub enum Entry {
         after: HumanDuration,
         late: HumanDuration,
         missed: u32,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         told: Option<Stage>,
     },
     DutiesTaken {
@@ -135,14 +135,14 @@ pub enum Entry {
         incident: IncidentId,
         duty: DutyName,
         by: String,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         note: Option<String>,
     },
     IncidentGraded {
         incident: IncidentId,
         grade: Grade,
         by: String,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         note: Option<String>,
     },
     IncidentClosed {
@@ -192,9 +192,9 @@ pub enum Entry {
         run: RunId,
         step: StepName,
         reason: String,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         guard: Option<GuardStop>,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         recheck: Option<Phase>,
     },
     StepUnparked {
@@ -233,7 +233,7 @@ pub enum Entry {
     DrillJudged {
         run: RunId,
         verdict: DrillVerdict,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         took: Option<HumanDuration>,
     },
     RunPaused {

@@ -12,24 +12,18 @@ use crate::response::service_roles::{
 use crate::serde_helpers::is_zero;
 use crate::{Epoch, IncidentId, RegionName, RunId, ServiceName, ServiceRoles, WallTime};
 
+#[serde_with::skip_serializing_none]
 #[derive(Serialize, Deserialize)]
 pub(super) struct StoredRoles {
     active: RegionName,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     moved_at: Option<WallTime>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     moved_by: Option<RunId>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pending: BTreeMap<RegionName, StoredPending>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     conflict: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     request: Option<StoredRequest>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     scheduled_until: Option<WallTime>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     unknown_epoch: Option<Epoch>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     adopted_epoch: Option<Epoch>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     other_daemons: BTreeMap<RegionName, String>,
@@ -40,11 +34,8 @@ pub(super) struct StoredRoles {
     /// Earlier releases ignore it.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     identities: BTreeSet<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     shared_move: Option<SharedMove>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     asked_in_auto: Option<IncidentId>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     fenced_by: Option<RunId>,
     #[serde(default, skip_serializing_if = "is_zero")]
     lifts: u32,
@@ -52,7 +43,6 @@ pub(super) struct StoredRoles {
     rebuilds: Vec<WallTime>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     saved_copies: Vec<SavedCopy>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     first_failure: Option<FirstFailure>,
 }
 
@@ -113,11 +103,11 @@ impl From<ServiceRoles> for StoredRoles {
 }
 
 /// An abandoned region is stored as a lost one with a mark, and the operators' consent as two flags.
+#[serde_with::skip_serializing_none]
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct StoredPending {
     reason: PendingReason,
-    #[serde(skip_serializing_if = "Option::is_none")]
     failover: Option<RunId>,
     is_stale: bool,
     needs_run: bool,
@@ -129,7 +119,6 @@ struct StoredPending {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     is_abandoned: bool,
     /// Earlier releases ignore it.
-    #[serde(skip_serializing_if = "Option::is_none")]
     served_since: Option<WallTime>,
 }
 

@@ -20,28 +20,25 @@ const SCHEDULER: &str = "failoverd, on schedule";
 const REINSTATEMENT_SUFFIX: &str = "@reinstate";
 
 /// The cause of a run.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", remote = "Self")]
 pub enum Trigger {
     Automatic,
     Approved {
         by: String,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         allow_data_loss: Option<Duration>,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         without_quorum: Option<String>,
     },
     NoAnswer,
     Manual {
         by: String,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         allow_data_loss: Option<Duration>,
     },
     Failback {
         by: String,
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         discards: Vec<Divergence>,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         allow_data_loss: Option<Duration>,
     },
     TwoPrimaries {

@@ -220,7 +220,7 @@ pub struct Alert {
     /// The notice's effect on it.
     pub status: AlertStatus,
     /// Set when the notice is queued.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub labels: Option<AlertLabels>,
 }
 

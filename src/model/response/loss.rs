@@ -9,13 +9,12 @@ use crate::ids::ProbeName;
 use crate::time::{HumanDuration, WallTime};
 
 /// An amount of writes, as far as the source reports it.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Writes {
     /// Bytes of the source's log (PostgreSQL's WAL, Redis' replication stream); not of its tables.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
     /// Transactions that changed data. Aborted ones count too, so this is an upper bound on the number lost.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transactions: Option<u64>,
 }
 
@@ -96,7 +95,7 @@ pub struct Divergence {
     pub writes: Writes,
     /// Time from the last transaction that the new primary inherited to the last one on the old primary. `None` if the
     /// old primary does not track commit times (`track_commit_timestamp`).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub time: Option<HumanDuration>,
     /// The time of the observation.
     pub seen: WallTime,

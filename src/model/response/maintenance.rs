@@ -74,7 +74,7 @@ pub struct MaintenanceWindow {
     /// The operator who started it, or its table in the configuration.
     pub by: String,
     /// The stated reason.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
 

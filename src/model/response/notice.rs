@@ -109,16 +109,16 @@ pub struct Notice {
     /// The human-readable details.
     pub body: String,
     /// The pending approval request, if any. Receivers that reach an approver turn it into links.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub approval: Option<ApprovalScope>,
     /// The addressed receivers; `None` means all. Each receiver's own filter still applies.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub routes: Option<Vec<RouteName>>,
     /// The incident's status at that time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub situation: Option<Box<Situation>>,
     /// The notice's alert, unless it follows from the other fields. Read it with [`Notice::alert`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub alert: Option<Box<Alert>>,
 }
 
@@ -236,7 +236,7 @@ pub struct ApprovalScope {
     /// The deadline for a response.
     pub until: WallTime,
     /// The incident's regional event, if several services are monitored in its region.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub event: Option<EventName>,
 }
 
@@ -258,13 +258,13 @@ pub struct Situation {
     /// The time at which the next update is due.
     pub next_update: Option<WallTime>,
     /// The incident under which customers are notified of this outage, if another incident detected it first.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub outage: Option<IncidentId>,
     /// The region, if several services are monitored in it and may fail together.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub region: Option<RegionName>,
     /// The incident of the same regional event whose alert this incident shares.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub event: Option<IncidentId>,
     /// True if other incidents that share the alert are open.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -276,7 +276,7 @@ pub struct Situation {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_for_public: bool,
     /// The time at which the service recovered.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub back: Option<WallTime>,
 }
 

@@ -8,6 +8,7 @@ use crate::ids::{IncidentId, PlanName, RegionName, ServiceName};
 use crate::time::HumanDuration;
 
 /// A scenario's objectives at the time its incident opened, so that later configuration changes do not alter a report.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Objectives {
     /// The affected service.
@@ -15,23 +16,17 @@ pub struct Objectives {
     /// The recovery-time objective.
     pub rto: HumanDuration,
     /// The recovery-point objective; `None` if the loss is not limited.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rpo: Option<HumanDuration>,
     /// The plan; `None` where the scenario only alerts.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<PlanName>,
     /// The service's availability objective.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slo: Option<Slo>,
     /// The service's region, if all of the scenario's probes are in one region.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub region: Option<RegionName>,
     /// The first incident of the regional event that this incident belongs to; `None` for the first incident itself.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub event: Option<IncidentId>,
     /// The incident whose alert this one shares, if that is not the event's first. A more severe incident starts an
     /// alert of its own, so that it pages again.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub alert: Option<IncidentId>,
 }
 
@@ -41,6 +36,6 @@ pub struct Outlook {
     /// The outage so far plus the plan's critical path; comparable to the RTO.
     pub total: HumanDuration,
     /// The data loss; `None` if it is unknown or not measured.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub loss: Option<HumanDuration>,
 }

@@ -44,6 +44,7 @@ impl fmt::Display for Requester {
 }
 
 /// What a run is for, and who asked for it.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[doc(hidden)]
@@ -56,10 +57,8 @@ pub enum Purpose {
         /// The approver.
         by: String,
         /// The accepted data loss, as a time span of writes.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         allow_data_loss: Option<Duration>,
         /// If the approval replaced a quorum, the reason that there was none.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         without_quorum: Option<String>,
     },
     /// The response to an outage, because the approval request got no answer and `on_no_answer = "failover"`.
@@ -70,7 +69,6 @@ pub enum Purpose {
         #[serde(flatten, serialize_with = "with_text_in_by")]
         by: Requester,
         /// The accepted data loss, as a time span of writes.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         allow_data_loss: Option<Duration>,
     },
     /// The way back after a failover (`failoverd failback`, or the scenario's `failback_after`).
@@ -82,7 +80,6 @@ pub enum Purpose {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         discards: Vec<Divergence>,
         /// The accepted loss of the new primary's writes.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         allow_data_loss: Option<Duration>,
     },
     /// An old primary accepts writes alongside the new one, and is fenced.
@@ -121,7 +118,6 @@ pub enum Purpose {
         /// The operator, or all approvers.
         by: String,
         /// The accepted loss of another region's writes.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         allow_data_loss: Option<Duration>,
     },
     /// A plan whose `schedule` is due, such as a backup.

@@ -18,7 +18,7 @@ pub struct Placement {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub traffic_probes: BTreeMap<RegionName, ProbeName>,
     /// The schedule of switchovers.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub switchover: Option<SwitchoverSchedule>,
 }
 

@@ -12,17 +12,16 @@ use crate::{
 };
 
 /// The active region of a service, and the work that its other regions need.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[doc(hidden)]
 pub struct ServiceRoles {
     #[doc(hidden)]
     pub active: RegionName,
     /// The time of the last move.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[doc(hidden)]
     pub moved_at: Option<WallTime>,
     /// The run that made the last move; `None` if it was made by hand.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[doc(hidden)]
     pub moved_by: Option<RunId>,
     /// The regions that have yet to become standbys of the active region.
@@ -30,23 +29,18 @@ pub struct ServiceRoles {
     #[doc(hidden)]
     pub pending: BTreeMap<RegionName, PendingRegion>,
     /// The way in which the databases or the traffic contradict `active`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[doc(hidden)]
     pub conflict: Option<String>,
     /// The switchover that waits for its turn.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[doc(hidden)]
     pub request: Option<SwitchoverRequest>,
     /// The time up to which the switchover schedule has been handled.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[doc(hidden)]
     pub scheduled_until: Option<WallTime>,
     /// The highest epoch in a target that this journal did not grant and has not adopted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[doc(hidden)]
     pub unknown_epoch: Option<Epoch>,
     /// The epoch up to which those of the targets have been adopted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[doc(hidden)]
     pub adopted_epoch: Option<Epoch>,
     /// The other daemon that the databases of each region showed when they last answered.
@@ -66,15 +60,12 @@ pub struct ServiceRoles {
     #[doc(hidden)]
     pub identities: BTreeSet<String>,
     /// The move of a database that this service shares.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[doc(hidden)]
     pub shared_move: Option<SharedMove>,
     /// The incident whose approval request was made in mode `auto`. That request lapses with its reason.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[doc(hidden)]
     pub asked_in_auto: Option<IncidentId>,
     /// The move that fenced the active region and was then given up.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[doc(hidden)]
     pub fenced_by: Option<RunId>,
     /// The number of attempts to lift a fence or a hold since the active region last took writes.
@@ -90,7 +81,6 @@ pub struct ServiceRoles {
     #[doc(hidden)]
     pub saved_copies: Vec<SavedCopy>,
     /// What the standbys lacked when a primary last began to fail. An incident has newer evidence for its target.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[doc(hidden)]
     pub first_failure: Option<FirstFailure>,
     /// The standbys that lagged by more than the RPO when they were last measured.
@@ -204,13 +194,13 @@ impl Consent {
 }
 
 /// A region that has yet to become a standby of the active region.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[doc(hidden)]
 pub struct PendingRegion {
     #[doc(hidden)]
     pub reason: PendingReason,
     /// The failover that left this region, and may have stranded writes there.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[doc(hidden)]
     pub failover: Option<RunId>,
     /// True if its databases have missed an unknown amount of the active region's writes.
@@ -231,7 +221,6 @@ pub struct PendingRegion {
     #[doc(hidden)]
     pub attempts: u32,
     /// The time at which it was first seen to take writes and have the traffic, although it had been left behind.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[doc(hidden)]
     pub served_since: Option<WallTime>,
 }

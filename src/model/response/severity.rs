@@ -12,13 +12,10 @@ pub struct SeveritySettings {
     /// The user-defined name: `P0`, `SEV-1`, `critical`.
     pub name: Severity,
     /// The time after an incident opens within which an operator must respond; `None` if no response is required.
-    #[serde(default)]
     pub respond_within: Option<HumanDuration>,
     /// The interval between status updates until the incident ends; `None` notifies only on changes.
-    #[serde(default)]
     pub update_every: Option<HumanDuration>,
     /// The receivers of this severity's incidents; `None` means all.
-    #[serde(default)]
     pub routes: Option<Vec<RouteName>>,
     /// The escalation levels that are notified while nobody responds, in order.
     #[serde(default)]
@@ -48,7 +45,6 @@ pub struct EscalationLevel {
     /// The delay after the incident opens.
     pub after: HumanDuration,
     /// The recipient's name: `L1`, `the head of operations`.
-    #[serde(default)]
     pub to: Option<String>,
     /// The receivers to notify.
     pub routes: Vec<RouteName>,

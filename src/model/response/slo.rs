@@ -88,13 +88,12 @@ pub struct ServiceSettings {
     /// The service's name, as used by scenarios.
     pub name: ServiceName,
     /// The service's availability objective.
-    #[serde(default)]
     pub slo: Option<Slo>,
     /// The services that it depends on, which recover first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub after: Vec<ServiceName>,
     /// The regions that it can run in, if its active region is stored state.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub placement: Option<Box<Placement>>,
 }
 

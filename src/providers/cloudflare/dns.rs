@@ -51,16 +51,15 @@ pub(crate) struct SetRecord {
 struct DnsRecord {
     id: String,
     /// `A`, `AAAA` or `CNAME`. Absent in records stored by earlier releases, where it was the requested type.
-    #[serde(default, rename = "type", skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     record_type: Option<String>,
     name: String,
     content: String,
     #[serde(default)]
     proxied: bool,
     ttl: u64,
-    #[serde(default)]
     comment: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     tags: Option<Vec<String>>,
 }
 
@@ -93,7 +92,6 @@ struct Envelope {
     errors: Vec<ApiError>,
     #[serde(default)]
     result: Value,
-    #[serde(default)]
     result_info: Option<Paging>,
 }
 

@@ -44,16 +44,13 @@ pub struct CloudflareDns {
     /// New target: an address or a name.
     pub content: String,
     /// Whether Cloudflare proxies the traffic (default: unchanged, and false for a new record).
-    #[serde(default)]
     pub proxied: Option<bool>,
     /// TTL of the record (default: the TTL that it has, or 60s for a new one). Not allowed for a proxied
     /// record, because Cloudflare sets its TTL.
-    #[serde(default)]
     pub ttl: Option<HumanDuration>,
     /// API token, as a secret reference: `{ file = "…" }`.
     pub token: SecretText,
     /// URL of the API (default: `https://api.cloudflare.com/client/v4`).
-    #[serde(default)]
     pub base_url: Option<String>,
 }
 

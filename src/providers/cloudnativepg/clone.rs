@@ -42,7 +42,6 @@ struct Record {
     /// The UIDs of the claims to delete. No other claim is deleted, also if the record is stale.
     claims: Vec<String>,
     /// The UID of the Cluster that is replaced.
-    #[serde(default)]
     replaces: Option<String>,
     /// The names of the Services that it owned.
     #[serde(default)]

@@ -144,11 +144,11 @@ in_cluster! {
         /// URL of its `-rw` service.
         pub url: SecretText,
         /// The Cluster that `cloudnativepg.demote` has demoted (default: none).
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         pub demoted: Option<CloudnativepgCluster>,
         /// Name of the promoted service, for the guard "one promotion per service and epoch" (default:
         /// `cloudnativepg`).
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         pub service: Option<String>,
     }
 }

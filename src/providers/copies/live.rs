@@ -19,20 +19,17 @@ use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path;
 
 /// The live database: `url`, or else `patroni`.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct LiveDatabase {
     /// URL of the primary. If it contains a password, use a secret reference: `{ file = "…" }`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) url: Option<SecretText>,
     /// Patroni cluster whose leader is the primary, with the keys of `database.patroni`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     patroni: Option<PatroniCluster>,
     /// Name of the database (default: that of the login).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) database: Option<String>,
     /// PEM file of certificate authorities to trust for `url`, instead of those of the system.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) ca_file: Option<PathBuf>,
 }
 

@@ -37,6 +37,7 @@ const MAX_DIRECTORY_BYTES: usize = 65;
 /// backup's settings, has no TCP port, and ends before less than 256 MiB are free. It is removed when the run ends in any
 /// way. `[services.NAME.backup]` generates this step.
 /// <https://www.postgresql.org/docs/current/continuous-archiving.html>
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PostgresRestoreCopy {
@@ -51,22 +52,17 @@ pub(crate) struct PostgresRestoreCopy {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) restore: Vec<String>,
     /// Directory that `pg_basebackup` wrote, or a directory of those. The newest from before `time` is used.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) base_backup: Option<PathBuf>,
     /// Directory of the archived WAL files, which may be packed with gzip.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) wal_archive: Option<PathBuf>,
     /// PostgreSQL's `restore_command`, in place of `wal_archive` (default: the one that `restore` has written).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) restore_command: Option<String>,
     /// Environment of `restore` and `restore_command`. A value may be a secret reference.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) env: BTreeMap<String, SecretText>,
     /// Directory of `postgres` (default: that of Debian's or Red Hat's packages for the live server's version).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) bin_directory: Option<PathBuf>,
     /// Query that the copy must answer with true, or with a number above zero (default: it must have a table).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) check: Option<String>,
 }
 
@@ -193,7 +189,7 @@ pub(crate) struct PostgresCompareRows {
     pub(super) tables: String,
     /// SQL condition for the rows of each table (default: all rows). Only the copy evaluates it, as a user that can only
     /// read. New rows are then not counted.
-    #[serde(default, rename = "where", skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "where", skip_serializing_if = "Option::is_none")]
     pub(super) condition: Option<String>,
     /// Whether it fails if no row is missing or changed (default: false).
     #[serde(default)]
@@ -252,6 +248,7 @@ impl Parameters for PostgresCompareRows {
 /// Only the copy evaluates `where`, as a user that can only read, and errors quote no values of rows.
 /// `[services.NAME.backup]` generates this step.
 /// <https://www.postgresql.org/docs/current/sql-copy.html>
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PostgresReturnRows {
@@ -262,14 +259,13 @@ pub(crate) struct PostgresReturnRows {
     /// Tables, separated by commas.
     pub(super) tables: String,
     /// SQL condition for the rows of each table (default: all rows).
-    #[serde(default, rename = "where", skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "where")]
     pub(super) condition: Option<String>,
     /// Whether changed rows get the values of the copy too, which reverts their later updates (default: false).
     #[serde(default)]
     pub(super) overwrite: bool,
     /// Directory of `pg_dump`, which reads the definition of a dropped table (default: that of the live server's
     /// version, or else `/usr/bin`).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) bin_directory: Option<PathBuf>,
 }
 

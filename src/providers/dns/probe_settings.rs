@@ -36,7 +36,7 @@ pub struct DnsProbe {
     #[serde(default, skip_serializing_if = "is_udp")]
     pub transport: DnsTransport,
     /// Use only the addresses of `server` of this family, `ipv4` or `ipv6`. Default: both.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub ip_family: Option<IpFamily>,
 }
 

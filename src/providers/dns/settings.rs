@@ -39,10 +39,8 @@ pub struct DnsVerify {
     #[serde(default)]
     pub values: Vec<String>,
     /// Name whose addresses are expected. They are looked up again for each attempt. Give either this or `values`.
-    #[serde(default)]
     pub target: Option<String>,
     /// Zone whose authoritative servers are asked (default: the closest zone above the name).
-    #[serde(default)]
     pub zone: Option<String>,
     /// Authoritative servers: `address`, `address:port` or a name (default: those in the NS records of the zone).
     #[serde(default)]
@@ -53,7 +51,6 @@ pub struct DnsVerify {
     pub resolvers: Vec<String>,
     /// Resolver that is used to find the servers and the addresses of `target`: `address:port` (default: that of the
     /// system).
-    #[serde(default)]
     pub via: Option<SocketAddr>,
     /// Whether to ignore servers that do not answer (default: false). At least one must answer. Use this for zones with
     /// a server in the failed region.
@@ -124,7 +121,6 @@ pub struct DnsUpdate {
     /// Values of the record.
     pub values: Vec<String>,
     /// TTL of the record (default: 60s). A record that has the right values and another TTL is not changed.
-    #[serde(default)]
     pub ttl: Option<HumanDuration>,
     /// Name of the TSIG key on the server.
     pub key_name: String,
@@ -135,7 +131,6 @@ pub struct DnsUpdate {
     pub algorithm: DnsKeyAlgorithm,
     /// Name of the TXT record that stores the epoch (default: the name of the record with the prefix `_failoverd.`).
     /// With `""`, no epoch is stored.
-    #[serde(default)]
     pub sentinel: Option<String>,
 }
 

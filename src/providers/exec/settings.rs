@@ -47,22 +47,17 @@ pub struct ExecRun {
     #[serde(default)]
     pub env: BTreeMap<String, SecretText>,
     /// Working directory (default: `/`).
-    #[serde(default)]
     pub directory: Option<PathBuf>,
     /// User that runs the program: a name from `/etc/passwd`, or a number (default: the user of failoverd). The program
     /// gets the primary group of this user and no other groups.
-    #[serde(default)]
     pub user: Option<String>,
     /// Text for the standard input (default: none).
-    #[serde(default)]
     pub stdin: Option<String>,
     /// Number of bytes that are kept of standard output, and of standard error (default: 65536, minimum: 4096). Of a
     /// longer output, the end is kept. For a job, the size at which its log is rotated (default: 4 MiB).
-    #[serde(default)]
     pub output_limit: Option<u32>,
     /// Time limit for one execution (default: 20s). With `effect = "verify"`, the `timeout` of the step limits all
     /// executions together. Not for a job.
-    #[serde(default)]
     pub time_limit: Option<HumanDuration>,
     /// Exit codes that mean success (default: 0).
     #[serde(default)]
@@ -73,7 +68,6 @@ pub struct ExecRun {
     /// For a step that starts or stops a process, put `running` or `stopped` before a command that asks for its status.
     /// Exit code 0 then means that it runs, and 1 to 3 that it does not. Readiness runs that command, and the step's
     /// program may take until the `timeout` of the step.
-    #[serde(default)]
     pub observe: Option<Vec<String>>,
     /// Whether the program can safely run twice (default: false).
     #[serde(default)]

@@ -32,20 +32,19 @@ pub struct GrpcProbe {
     #[serde(default)]
     pub service: String,
     /// PEM file of the certificate authorities to trust. Default: those of the system.
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
     /// Metadata that is sent with each call. Use references for secret values. The value of a key that ends in `-bin`
     /// is written in Base64.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub metadata: BTreeMap<String, SecretText>,
     /// Use only the addresses of this family, `ipv4` or `ipv6`. Default: both.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub ip_family: Option<IpFamily>,
     /// Server name that is sent (SNI), and that the certificate must be valid for. Default: the host in `url`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub server_name: Option<String>,
     /// Client certificate, for a server that requires one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub client_certificate: Option<Box<ClientCertificate>>,
     /// Accept any server certificate. `check` warns of it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

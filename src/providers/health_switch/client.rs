@@ -31,7 +31,6 @@ pub struct Setting {
     /// The epoch under which the switch was set.
     pub epoch: u64,
     /// The run that set the switch.
-    #[serde(default)]
     pub run: Option<String>,
 }
 

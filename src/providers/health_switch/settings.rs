@@ -36,12 +36,10 @@ pub struct HealthSwitchSet {
     /// New setting: `true` answers that the region is healthy, `false` that it is not.
     pub on: bool,
     /// Made of `health_switch.directory`.
-    #[serde(default)]
     #[schemars(skip)]
     pub directory: Option<PathBuf>,
     /// URL of the endpoint as the health checkers see it: `http://…/health/NAME`. If given, the step also checks its
     /// answer (default: only the setting on disk).
-    #[serde(default)]
     pub url: Option<String>,
 }
 

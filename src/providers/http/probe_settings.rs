@@ -44,24 +44,22 @@ pub struct HttpProbe {
     pub headers: BTreeMap<String, SecretText>,
     /// Request body: text, or a reference such as `{ file = "/path" }`. Set `method` and a `Content-Type` header too.
     /// Default: none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub body: Option<Box<SecretText>>,
     /// Credentials for HTTP Basic authentication: `{ username = "probe", password = { file = "/path" } }`. Default:
     /// none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub basic_auth: Option<Box<BasicAuth>>,
     /// Accepted status codes and ranges: `[200, "300-399", "4xx"]`. Default: 200 to 299.
     #[serde(default, deserialize_with = "status_list::deserialize", serialize_with = "status_list::serialize")]
     #[schemars(with = "Vec<status_list::StatusCodes>")]
     pub status: Vec<u16>,
     /// Text that the body must contain.
-    #[serde(default)]
     pub contains: Option<String>,
     /// Regular expression that must match somewhere in the body.
-    #[serde(default)]
     pub matches: Option<String>,
     /// Regular expression that must not match anywhere in the body. Default: none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub not_matches: Option<Box<str>>,
     /// Values that the JSON body must contain, each under its JSON pointer (RFC 6901): `{ "/status" = "ok" }`.
     #[serde(default)]
@@ -84,34 +82,32 @@ pub struct HttpProbe {
     pub follow_redirects: bool,
     /// Server to connect to instead of the URL's, `host` or `host:port`. The URL still gives the `Host` header and the
     /// name in the certificate. Use it to probe one region under the public name. Default: none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub connect_to: Option<Box<str>>,
     /// Connect only over `ipv4` or `ipv6`. Default: both.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub ip_family: Option<IpFamily>,
     /// HTTP version, `"1.1"` or `"2"`. Default: `"1.1"`. With `"2"`, every attempt uses a new connection, and an
     /// `http://` server must accept HTTP/2 without an upgrade.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub http_version: Option<HttpVersion>,
     /// URL of an HTTP proxy, `http://host:port` or `https://host:port`. If it contains a password, use a reference such
     /// as `{ file = "/path" }`. Every check uses a new connection. Default: none; probes ignore `HTTPS_PROXY`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub proxy: Option<Box<SecretText>>,
     /// Headers for the proxy, such as `Proxy-Authorization`. Use references for secret values. Default: none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub proxy_headers: BTreeMap<String, SecretText>,
     /// Maximum latency. If a correct response takes longer, the target is down (cause `slow`).
-    #[serde(default)]
     pub max_latency: Option<HumanDuration>,
     /// PEM file of the certificate authorities to trust instead of the system's, or of the server's own certificate.
     /// A changed file is used from the next connection on.
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
     /// Server name that is sent (SNI), and that the certificate must be valid for. Default: the host in `url`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub server_name: Option<Box<str>>,
     /// Certificate to present if the server asks for one: `{ certificate_file = "…", key_file = "…" }`. Default: none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub client_certificate: Option<Box<ClientCertificate>>,
     /// Accept any certificate, also an expired or forged one. Default: false. `check` warns of it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -54,10 +54,8 @@ pub struct HttpSequenceProbe {
     pub steps: Vec<HttpStep>,
     /// Maximum latency of all steps together. If a correct sequence takes longer, the target is down (cause
     /// `slow`). Default: only the `timeout` counts.
-    #[serde(default)]
     pub max_latency: Option<HumanDuration>,
     /// PEM file of the certificate authorities to trust. Default: those of the system.
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
 }
 
@@ -69,23 +67,19 @@ pub struct HttpStep {
     /// cannot contain values from earlier responses, so that the target cannot choose where requests go.
     pub url: SecretText,
     /// HTTP method. Default: `POST` if the step has a `send`, else `GET`.
-    #[serde(default)]
     pub method: Option<String>,
     /// Request headers. Use references for secret values, and `{ taken = "NAME" }` for values from earlier steps.
     #[serde(default)]
     pub headers: BTreeMap<String, StepText>,
     /// Request body: `json`, `form` or `body`. Default: none.
-    #[serde(default)]
     pub send: Option<HttpSend>,
     /// Accepted status codes and ranges: `[200, "300-399", "4xx"]`. Default: 200 to 299.
     #[serde(default, deserialize_with = "status_list::deserialize", serialize_with = "status_list::serialize")]
     #[schemars(with = "Vec<status_list::StatusCodes>")]
     pub status: Vec<u16>,
     /// Text that the response body must contain.
-    #[serde(default)]
     pub contains: Option<String>,
     /// Regular expression that must match somewhere in the response body.
-    #[serde(default)]
     pub matches: Option<String>,
     /// Values that the JSON response must contain, each under its JSON pointer (RFC 6901): `{ "/status" = "ok" }`.
     #[serde(default)]

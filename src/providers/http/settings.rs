@@ -45,35 +45,28 @@ pub struct HttpRequest {
     #[serde(default)]
     pub headers: BTreeMap<String, SecretText>,
     /// Body of the request. Give either this or `json`.
-    #[serde(default)]
     pub body: Option<String>,
     /// Body of the request as JSON. Sets `content-type`. Each text in it can be a message template. Give either this or
     /// `body`.
-    #[serde(default)]
     pub json: Option<serde_json::Value>,
     /// Expected status codes (default: 200 to 299).
     #[serde(default)]
     pub status: Vec<u16>,
     /// Expected body of the response: `{ contains = "…" }`, `{ json = { "/POINTER" = … } }`, or both (default: any
     /// body). Only the first 64 KiB are read.
-    #[serde(default)]
     pub expect: Option<HttpExpect>,
     /// Values for later steps: the name of each, and its JSON pointer (RFC 6901) in the response (default: none). They
     /// are written to the journal, so do not use this for secrets. Needs `observe` or the method `GET`.
     #[serde(default)]
     pub outputs: BTreeMap<String, String>,
     /// Whether the request can safely be sent twice (default: true for GET, HEAD, PUT, DELETE and OPTIONS).
-    #[serde(default)]
     pub idempotent: Option<bool>,
     /// GET request that shows whether the change was made: `{ url = "…", contains = "…" }`. It was made if the response
     /// is 2xx and contains this text.
-    #[serde(default)]
     pub observe: Option<HttpObserve>,
     /// Kind of change, for the guards: `call` (default), `notify`, `fence` or `route`.
-    #[serde(default)]
     pub effect: Option<HttpEffect>,
     /// PEM file of certificate authorities to trust instead of those of the system.
-    #[serde(default)]
     pub ca_file: Option<std::path::PathBuf>,
 }
 
@@ -92,7 +85,6 @@ pub struct HttpObserve {
 #[serde(deny_unknown_fields)]
 pub struct HttpExpect {
     /// A text that it must contain.
-    #[serde(default)]
     pub contains: Option<String>,
     /// JSON pointers (RFC 6901) and the values that must stand there.
     #[serde(default)]

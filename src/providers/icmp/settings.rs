@@ -21,16 +21,15 @@ use crate::sdk::config::validators::is_host;
 /// the capability CAP_NET_RAW. Without both, the result is unknown (`local_permission`).
 ///
 /// Example: `icmp = { host = "gateway.example" }`
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct IcmpProbe {
     /// Host name or IP address.
     pub host: String,
     /// Use only the addresses of this family, `ipv4` or `ipv6`. Default: both.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ip_family: Option<IpFamily>,
     /// Local address to send from. Default: the one that the routing table selects.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source_address: Option<IpAddr>,
 }
 

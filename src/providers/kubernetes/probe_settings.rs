@@ -29,10 +29,8 @@ use model::HumanDuration;
 pub struct KubernetesProbe {
     /// Path of the kubeconfig. Default: `$KUBECONFIG`, then `~/.kube/config`, then the service account inside a
     /// cluster.
-    #[serde(default)]
     pub kubeconfig: Option<PathBuf>,
     /// Context of the kubeconfig. Default: the current context.
-    #[serde(default)]
     pub context: Option<String>,
     /// Check whether the API server is ready. Default: false.
     #[serde(default)]
@@ -40,14 +38,11 @@ pub struct KubernetesProbe {
     /// Deployment to check, `namespace/name`. It is down if no replica is available, or if it is not Available and has
     /// lost more than half of the replicas that this probe saw available. It is degraded if fewer replicas are available
     /// than it requests, as while it grows. A Deployment that is scaled to 0 is up. Default: none.
-    #[serde(default)]
     pub deployment: Option<String>,
     /// Number or share of the nodes that must be Ready. Default: none.
-    #[serde(default)]
     pub nodes_ready: Option<NodesReady>,
     /// Maximum latency of the API server, only with `readyz`. If a correct response takes longer, the API server is
     /// down (cause `slow`). Default: none.
-    #[serde(default)]
     pub max_latency: Option<HumanDuration>,
 }
 
@@ -56,15 +51,12 @@ pub struct KubernetesProbe {
 #[serde(deny_unknown_fields)]
 pub struct NodesReady {
     /// Minimum number of Ready nodes. Default: none.
-    #[serde(default)]
     pub at_least: Option<u32>,
     /// Minimum share of Ready nodes among all nodes, above 0 and at most 1, for example 0.8. Nodes that are
     /// still starting, for up to 10 min, do not count. Default: none.
-    #[serde(default)]
     pub share: Option<f64>,
     /// Label selector of the nodes, for example `topology.kubernetes.io/zone=us-east-1a`. Default: all nodes. With
     /// more than 2000 nodes the result is unknown (`query_failed`).
-    #[serde(default)]
     pub selector: Option<String>,
 }
 

@@ -27,12 +27,9 @@ pub struct MysqlProbe {
     /// `MYSQL_PWD`.
     pub url: SecretText,
     /// Expected role. A server with the other role is down (cause `wrong_role`).
-    #[serde(default)]
     pub expect: Option<Role>,
     /// SQL query that must succeed. It runs after the built-in check of the role.
-    #[serde(default)]
     pub query: Option<String>,
     /// PEM file of the certificate authorities to trust, like `ssl-ca`.
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
 }

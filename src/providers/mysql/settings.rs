@@ -38,7 +38,6 @@ pub struct MysqlFence {
     #[serde(default)]
     pub starts_read_only: bool,
     /// PEM file of the certificate authorities to trust, like `ssl-ca`.
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
 }
 
@@ -82,13 +81,10 @@ pub struct MysqlPromote {
     /// URL of the replica: `mysql://…`. If it contains a password, use a secret reference: `{ file = "…" }`.
     pub url: SecretText,
     /// URL of its source. It shows which events to enable, and lets readiness find errant transactions on the replica.
-    #[serde(default)]
     pub source: Option<SecretText>,
     /// Name of the promoted service, for the guard "one promotion per service and epoch" (default: `mysql`).
-    #[serde(default)]
     pub service: Option<String>,
     /// PEM file of the certificate authorities to trust, like `ssl-ca`.
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
 }
 
@@ -135,7 +131,6 @@ pub struct MysqlCatchUp {
     /// URL of the source.
     pub source: SecretText,
     /// PEM file of the certificate authorities to trust, like `ssl-ca`.
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
 }
 
@@ -164,20 +159,17 @@ impl Parameters for MysqlCatchUp {
 }
 
 /// The connection from a replica to its source. It uses TLS if the connection of failoverd to the source does.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MysqlReplication {
     /// `host:port` at which replicas reach the source (default: those of its URL).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
     /// Account with `REPLICATION SLAVE` (default: that of the source's URL). The replica stores its password.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
     /// Password of `user`, as a secret reference: `{ file = "…" }`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<Secret>,
     /// PEM file of the certificate authorities, on the replica's machine (default: the path that failoverd uses).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_file: Option<PathBuf>,
     /// Whether to turn on semi-synchronous replication once the replica has caught up (default: false).
     #[serde(default)]
@@ -218,7 +210,6 @@ pub struct MysqlFollow {
     #[serde(default)]
     pub replication: MysqlReplication,
     /// PEM file of the certificate authorities to trust, like `ssl-ca`.
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
 }
 
@@ -269,14 +260,12 @@ pub struct MysqlRejoin {
     /// Directory for stranded writes. For MySQL it is on the server's machine (default: `secure_file_priv`, or else the
     /// parent of the data directory). For MariaDB it is on the daemon's machine (default: the path of the daemon's
     /// state with `.stranded` added). failoverd never deletes what it has saved.
-    #[serde(default)]
     pub save_to: Option<PathBuf>,
     /// Whether to continue if stranded writes cannot be saved, or if the two servers have no transaction in common
     /// (default: false).
     #[serde(default)]
     pub discard: bool,
     /// PEM file of the certificate authorities to trust, like `ssl-ca`.
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
 }
 
@@ -326,7 +315,6 @@ pub struct MysqlVerifyWrite {
     /// URL of the server: `mysql://…`. If it contains a password, use a secret reference: `{ file = "…" }`.
     pub url: SecretText,
     /// PEM file of the certificate authorities to trust, like `ssl-ca`.
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
 }
 
@@ -373,13 +361,10 @@ pub struct MysqlQuery {
     #[serde(default)]
     pub parameters: Vec<serde_json::Value>,
     /// Expected value of the first column of the first row, as text (default: any row).
-    #[serde(default)]
     pub expect: Option<String>,
     /// Query whose first column is 1 if the change was made.
-    #[serde(default)]
     pub done_when: Option<String>,
     /// PEM file of the certificate authorities to trust, like `ssl-ca`.
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
 }
 

@@ -32,6 +32,7 @@ const ACCESS: &str = "the login of Patroni's REST API, and a PostgreSQL superuse
 /// etcd uses `ca_file`, and `username`, `password`, `cacert`, `cert` and `key` of `etcd3`. The superuser is the first
 /// of `user`, `postgresql.authentication.superuser` and `PGUSER`. Its TLS uses its `sslmode` and `sslrootcert`, or else
 /// `PGSSLMODE`, `PGSSLROOTCERT` and `~/.postgresql/root.crt`, but no client certificate.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PatroniCluster {
@@ -39,24 +40,18 @@ pub struct PatroniCluster {
     /// find the leader. A former primary cluster rejoins only once all of them answer.
     pub api: Vec<SecretText>,
     /// The cluster's etcd. With it, a cluster that returns is fenced before its members start.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub etcd: Option<PatroniEtcd>,
     /// Configuration file of `patronictl` or Patroni (default: `PATRONICTL_CONFIG_FILE`, or else
     /// `~/.config/patroni/patronictl.yaml`). Only logins and TLS settings are read from it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub config_file: Option<PathBuf>,
     /// PostgreSQL superuser (default: that of `config_file`, `PGUSER`, or `postgres`).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
     /// Password of `user`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<Secret>,
     /// PEM file of certificate authorities to trust for the REST API and etcd.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_file: Option<PathBuf>,
     /// The `host:port` from which other regions replicate. It must always lead to the leader (default: the addresses
     /// that the members have at the rejoin).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replication_address: Option<String>,
 }
 
@@ -69,7 +64,7 @@ pub struct PatroniEtcd {
     /// Patroni's `scope`.
     pub scope: String,
     /// Patroni's `namespace` (default: `/service`).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub namespace: Option<String>,
 }
 
@@ -144,7 +139,7 @@ pub struct PatroniProbe {
     /// The cluster.
     pub cluster: PatroniCluster,
     /// Expected role of the leader. A cluster with the other role is down (cause `wrong_role`).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub expect: Option<Role>,
     /// Whether to check only that the cluster's configuration can be read, through a member or from `etcd` (default:
     /// false). This shows that a lost cluster can be fenced.
@@ -170,7 +165,7 @@ pub struct PatroniPromote {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub slots: Vec<String>,
     /// Name of the promoted service, for the guard "one promotion per service and epoch" (default: `patroni`).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub service: Option<String>,
 }
 
@@ -304,7 +299,7 @@ pub struct PatroniRejoin {
     pub slot: String,
     /// Directory for stranded writes, on the daemon's machine (default: the path of the daemon's state with
     /// `.stranded` added).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub save_to: Option<PathBuf>,
     /// Whether to continue if stranded writes cannot be saved, or if a member does not answer (default: false).
     #[serde(default)]

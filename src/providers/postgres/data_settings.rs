@@ -62,10 +62,8 @@ pub struct PostgresFollow {
     /// Directory of `pg_rewind` and `pg_ctl`: `/usr/lib/postgresql/15/bin`.
     pub bin_directory: PathBuf,
     /// Directory of `postgresql.conf`, if it is not the data directory. On Debian: `/etc/postgresql/15/main`.
-    #[serde(default)]
     pub config_directory: Option<PathBuf>,
     /// Physical replication slot on the new primary. It must exist.
-    #[serde(default)]
     pub slot: Option<String>,
     /// What to do if `pg_rewind` fails: `refuse` (default) or `base_backup`.
     #[serde(default)]
@@ -74,7 +72,6 @@ pub struct PostgresFollow {
     #[serde(default)]
     pub start: Vec<String>,
     /// PEM file of certificate authorities to trust instead of those of the system.
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
 }
 
@@ -173,7 +170,6 @@ pub struct PostgresRestore {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub discard: bool,
     /// Number of connections that restore in parallel. If it fails in place in an empty database, a part stays there.
-    #[serde(default)]
     pub jobs: Option<u32>,
     /// Whether to leave out owners and grants, so that everything belongs to the user of `url` (default: false).
     #[serde(default)]
@@ -182,7 +178,6 @@ pub struct PostgresRestore {
     #[serde(default = "usr_bin")]
     pub bin_directory: PathBuf,
     /// PEM file of certificate authorities to trust instead of those of the system.
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
 }
 
@@ -259,20 +254,16 @@ pub struct PostgresCompareCounts {
     #[serde(default)]
     pub against: BTreeMap<String, u64>,
     /// Path of a file on this machine with the expected numbers of rows. Give either this or `against`.
-    #[serde(default)]
     pub file: Option<PathBuf>,
     /// Use the newest counts of `file` from before this time, such as the last moment before a damage
     /// (`2026-02-05T10:14:00Z`; default: `latest`).
-    #[serde(default)]
     pub before: Option<String>,
     /// Maximum age of the newest counts in `file`. Older ones are refused.
-    #[serde(default)]
     pub max_age: Option<HumanDuration>,
     /// Allowed difference, in percent of the expected number of rows (default: 0).
     #[serde(default)]
     pub tolerance_percent: f64,
     /// PEM file of certificate authorities to trust instead of those of the system.
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
 }
 

@@ -22,19 +22,14 @@ pub struct PostgresProbe {
     /// that `PGPASSFILE` names.
     pub url: SecretText,
     /// Expected role. A server with the other role is down (cause `wrong_role`).
-    #[serde(default)]
     pub expect: Option<Role>,
     /// SQL query that must succeed. It runs after the built-in check of role and lag.
-    #[serde(default)]
     pub query: Option<String>,
     /// Maximum replication lag. A streaming replica that lags more is down (cause `lag_too_high`). An intentional
     /// delay (`recovery_min_apply_delay`) does not count.
-    #[serde(default)]
     pub max_lag: Option<HumanDuration>,
     /// Maximum replication lag in bytes. Works like `max_lag`.
-    #[serde(default)]
     pub max_lag_bytes: Option<u64>,
     /// PEM file of the certificate authorities to trust instead of the system's.
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
 }

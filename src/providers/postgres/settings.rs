@@ -38,22 +38,19 @@ pub struct PostgresPromote {
     pub url: SecretText,
     /// System identifier that the standby must have (`SELECT system_identifier FROM pg_control_system()`). A server of
     /// another cluster is refused.
-    #[serde(default)]
     pub system_identifier: Option<String>,
     /// New value of `synchronous_standby_names`, set before the promotion. With `""`, commits wait for no standby. By
     /// default the setting is not changed: if it was copied from the old primary, it may name standbys that this server
     /// never has, and every commit would hang. Needs a superuser.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub synchronous_standby_names: Option<String>,
     /// Whether to lift the fence that `postgres.fence` may have set while this server was a primary (default: false).
     /// Commits then keep waiting for standbys that still stream from it. Needs a superuser.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lift_fence: bool,
     /// Name of the promoted service, for the guard "one promotion per service and epoch" (default: `postgres`).
-    #[serde(default)]
     pub service: Option<String>,
     /// PEM file of certificate authorities to trust instead of those of the system.
-    #[serde(default)]
     pub ca_file: Option<std::path::PathBuf>,
 }
 
@@ -117,19 +114,14 @@ pub struct PostgresSql {
     #[serde(default = "yes")]
     pub read_only: bool,
     /// Expected value of the first column of the first row, as text: `"0"`, `"t"`.
-    #[serde(default)]
     pub expect: Option<String>,
     /// Minimum value of the first column of the first row, as a number.
-    #[serde(default)]
     pub at_least: Option<f64>,
     /// Maximum value of the first column of the first row, as a number.
-    #[serde(default)]
     pub at_most: Option<f64>,
     /// Number of rows that the last statement must return. If it returns none, the number of rows that it must change.
-    #[serde(default)]
     pub rows: Option<u64>,
     /// Query whose first column is true if the change was made. For `read_only = false`.
-    #[serde(default)]
     pub done_when: Option<String>,
     /// Whether the change can safely be made twice (default: false). For `read_only = false`.
     #[serde(default)]
@@ -141,7 +133,6 @@ pub struct PostgresSql {
     #[serde(default = "five_seconds")]
     pub lock_timeout: HumanDuration,
     /// PEM file of certificate authorities to trust instead of those of the system.
-    #[serde(default)]
     pub ca_file: Option<std::path::PathBuf>,
 }
 
@@ -339,17 +330,14 @@ pub struct PostgresVerifyWrite {
     /// URL of the server: `postgresql://…`. If it contains a password, use a secret reference: `{ file = "…" }`.
     pub url: SecretText,
     /// Table that must accept a row: `table` or `schema.table`. Case-sensitive.
-    #[serde(default)]
     pub table: Option<String>,
     /// Values of the row by column, written as in a quoted SQL literal (`timestamp = "now"`). Other columns get their
     /// defaults.
     #[serde(default)]
     pub row: BTreeMap<String, String>,
     /// System identifier that the server must have.
-    #[serde(default)]
     pub system_identifier: Option<String>,
     /// PEM file of certificate authorities to trust instead of those of the system.
-    #[serde(default)]
     pub ca_file: Option<std::path::PathBuf>,
 }
 
@@ -417,10 +405,8 @@ pub struct PostgresFence {
     /// URL of the old primary: `postgresql://…`. If it contains a password, use a secret reference: `{ file = "…" }`.
     pub url: SecretText,
     /// System identifier that the server must have. A server of another cluster is refused.
-    #[serde(default)]
     pub system_identifier: Option<String>,
     /// PEM file of certificate authorities to trust instead of those of the system.
-    #[serde(default)]
     pub ca_file: Option<std::path::PathBuf>,
     /// Whether a server in recovery counts as fenced (default: false). It is left unchanged.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -428,7 +414,7 @@ pub struct PostgresFence {
     /// Agent on the server's machine. It then restarts the server in recovery, where nobody can write. Without
     /// `allow_standby`, the step waits for that. The agent also fences a server that is stopped or hangs. If it does
     /// not answer, the server is fenced by SQL.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub agent: Option<AgentAddress>,
 }
 

@@ -36,9 +36,7 @@ pub struct RangeSeries {
 #[derive(Deserialize)]
 struct Envelope {
     status: String,
-    #[serde(default)]
     data: Option<Matrix>,
-    #[serde(default)]
     error: Option<String>,
     #[serde(default, rename = "isPartial")]
     is_partial: Value,

@@ -32,22 +32,17 @@ pub struct PromqlProbe {
     /// one. If the URL contains a secret, use a reference such as `{ file = "/path" }`.
     pub url: SecretText,
     /// PromQL query that returns a vector or a scalar. Default: none. Alternative to `targets_up`.
-    #[serde(default)]
     pub query: Option<String>,
     /// Request headers. Use references for secret values. Default: none.
     #[serde(default)]
     pub headers: BTreeMap<String, SecretText>,
     /// PEM file of the certificate authorities to trust instead of the system's.
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
     /// Upper threshold. The target is down if the value is greater. Default: none.
-    #[serde(default)]
     pub above: Option<f64>,
     /// Lower threshold. The target is down if the value is smaller. Default: none.
-    #[serde(default)]
     pub below: Option<f64>,
     /// The target is down if the value is equal to this. Default: none.
-    #[serde(default)]
     pub equals: Option<f64>,
     /// How to evaluate several series. `any`: the target is down if one of them crosses a threshold. `every`: only
     /// if all do. Default: `any`.
@@ -55,7 +50,6 @@ pub struct PromqlProbe {
     pub series: Series,
     /// Number or share of the targets of a scrape job that must be up. Replaces `query` and the thresholds.
     /// Default: none.
-    #[serde(default)]
     pub targets_up: Option<TargetsUp>,
 }
 
@@ -77,11 +71,9 @@ pub struct TargetsUp {
     /// Name of the scrape job.
     pub job: String,
     /// Minimum number of targets that are up. Default: none.
-    #[serde(default)]
     pub at_least: Option<u32>,
     /// Minimum share of targets that are up among all targets of the job, above 0 and at most 1, for example 0.9.
     /// Default: none.
-    #[serde(default)]
     pub share: Option<f64>,
 }
 

@@ -39,10 +39,8 @@ pub struct RedisCommand {
     /// Command and its arguments: `["SADD", "blocked_api_keys", { env = "LEAKED_KEY" }]`.
     pub command: Vec<SecretText>,
     /// Exact answer to wait for, as text. For read commands.
-    #[serde(default)]
     pub expect: Option<String>,
     /// Text that the answer must contain (`master_link_status:up`). For read commands.
-    #[serde(default)]
     pub contains: Option<String>,
 }
 

@@ -23,7 +23,6 @@ pub struct RedisPart {
     pub url: SecretText,
     /// Directory for stranded writes, on the daemon's machine (default: the path of the daemon's state with
     /// `.stranded` added).
-    #[serde(default)]
     pub save_to: Option<PathBuf>,
 }
 

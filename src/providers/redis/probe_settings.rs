@@ -16,11 +16,9 @@ pub struct RedisProbe {
     /// `cacert`, `cert` and `key` name the files for TLS.
     pub url: SecretText,
     /// Expected role. A server with the other role is down (cause `wrong_role`).
-    #[serde(default)]
     pub expect: Option<Role>,
     /// Maximum time since the replica last received data from its primary. If it is longer, the replica is down (cause
     /// `lag_too_high`). Write 10 s or more: an idle primary sends a ping every 10 s. Values of 15 s or more have no
     /// effect: after 15 s of silence the lag is unknown.
-    #[serde(default)]
     pub max_lag: Option<HumanDuration>,
 }

@@ -31,7 +31,6 @@ pub struct RedisPromote {
     /// URL of the replica: `redis://…`. If it contains a password, use a secret reference: `{ file = "…" }`.
     pub url: SecretText,
     /// Name of the promoted service, for the guard "one promotion per service and epoch" (default: `redis`).
-    #[serde(default)]
     pub service: Option<String>,
     /// Whether to write the new role to the server's configuration file (default: false). Otherwise a `replicaof` in
     /// that file makes the server a replica again when it restarts. Needs `+config|rewrite`. With it,

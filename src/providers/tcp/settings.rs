@@ -14,6 +14,7 @@ use crate::sdk::prober::tls::{TlsOptions, validate_server_name};
 /// Opens a TCP connection. The target is up if it accepts the connection, and all `steps` succeed.
 ///
 /// Example: `tcp = { address = "cache.example:6379", steps = [{ send = "PING\r\n" }, { expect = "PONG" }] }`
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TcpProbe {
@@ -25,7 +26,6 @@ pub struct TcpProbe {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub every_address: bool,
     /// Use only the addresses of this family, `ipv4` or `ipv6`. Default: both.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ip_family: Option<IpFamily>,
     /// Data to expect and to send, in order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -34,13 +34,10 @@ pub struct TcpProbe {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tls: bool,
     /// PEM file of the certificate authorities to trust. Default: those of the system.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_file: Option<PathBuf>,
     /// Server name that is sent (SNI), and that the certificate must be valid for. Default: the host in `address`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server_name: Option<String>,
     /// Client certificate, for a server that requires one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_certificate: Option<Box<ClientCertificate>>,
     /// Accept any server certificate. `check` warns of it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -48,19 +45,17 @@ pub struct TcpProbe {
 }
 
 /// One step of a TCP probe. Its keys apply in the order `expect`, `send`, `send_hex`, `starttls`.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TcpStep {
     /// Regular expression. The step reads until a line matches it. Data without a line end is matched when the server
     /// pauses or closes the connection.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expect: Option<String>,
     /// Text to send, or a reference to a secret. No line end is added. If the step has `expect`, `$1` stands for its
     /// first group, and `$$` for `$`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub send: Option<SecretText>,
     /// Bytes to send, in hexadecimal: `00 00 00 08`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub send_hex: Option<String>,
     /// Start TLS on the connection.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

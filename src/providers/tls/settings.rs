@@ -28,27 +28,25 @@ pub struct TlsProbe {
     /// Host name and port, `host:port`.
     pub address: String,
     /// Server name that is sent (SNI), and that the certificate must be valid for. Default: the host in `address`.
-    #[serde(default)]
     pub server_name: Option<String>,
     /// Number of days before the expiry from which the target is degraded. Default: 14. With 0 there is no warning:
     /// the target is down once the certificate has expired.
     #[serde(default = "days_left")]
     pub days_left: u32,
     /// PEM file of the certificate authorities to trust. Default: those of the system.
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
     /// Certificate to present if the server asks for one: `{ certificate_file = "…", key_file = "…" }`. Default: none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub client_certificate: Option<Box<ClientCertificate>>,
     /// Accept any issuer and name, and check only the expiry of the server's own certificate. Default: false. `check`
     /// warns of it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub insecure_skip_verify: bool,
     /// Connect only over `ipv4` or `ipv6`. Default: both.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub ip_family: Option<IpFamily>,
     /// Protocol whose plain-text exchange comes before the handshake. Default: none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub starttls: Option<Starttls>,
 }
 

@@ -21,19 +21,15 @@ use model::HumanDuration;
 pub struct VeleroAgeProbe {
     /// Path of the kubeconfig. Default: `$KUBECONFIG`, then `~/.kube/config`, then the service account inside a
     /// cluster.
-    #[serde(default)]
     pub kubeconfig: Option<PathBuf>,
     /// Context of the kubeconfig. Default: the current context.
-    #[serde(default)]
     pub context: Option<String>,
     /// Namespace of Velero. Default: `velero`.
     #[serde(default = "velero")]
     pub namespace: String,
     /// Only Backups of this schedule. Default: all. Alternative to `selector`.
-    #[serde(default)]
     pub schedule: Option<String>,
     /// Only Backups with these labels, for example `team=shop`. Default: all. Alternative to `schedule`.
-    #[serde(default)]
     pub selector: Option<String>,
     /// Maximum age of the newest completed Backup.
     pub max_age: HumanDuration,

@@ -31,16 +31,12 @@ in_cluster! {
     /// Not guaranteed: that the data of volumes is consistent, or that the restored pods become ready.
     pub struct VeleroRestore {
         /// Schedule whose newest completed Backup is restored. Give either this or `backup`.
-        #[serde(default)]
         pub schedule: Option<String>,
         /// Name of the Backup. Give either this or `schedule`.
-        #[serde(default)]
         pub backup: Option<String>,
         /// Maximum age of the Backup. An older one is refused.
-        #[serde(default)]
         pub max_age: Option<HumanDuration>,
         /// What happens to objects that exist already: `keep` (default) or `update`.
-        #[serde(default)]
         pub existing: Option<Existing>,
         /// Namespace of Velero (default: `velero`).
         #[serde(default = "velero")]

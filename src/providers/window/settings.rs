@@ -41,27 +41,20 @@ pub struct WindowProbe {
     #[serde(default = "five_minutes")]
     pub over: HumanDuration,
     /// Limit of the median latency. Default: none.
-    #[serde(default)]
     pub p50: Option<HumanDuration>,
     /// Limit of the 90th percentile of the latency. Default: none.
-    #[serde(default)]
     pub p90: Option<HumanDuration>,
     /// Limit of the 95th percentile of the latency. Default: none.
-    #[serde(default)]
     pub p95: Option<HumanDuration>,
     /// Limit of the 99th percentile of the latency. Default: none.
-    #[serde(default)]
     pub p99: Option<HumanDuration>,
     /// Limit of the share of failed attempts, above 0 and below 1. For example, 0.02 is 2 %. Default: none.
-    #[serde(default)]
     pub error_ratio: Option<f64>,
     /// Limit of the rate at which the error budget is used up. It is exceeded only if the rate is too high in both
     /// windows, the short and the long one. Default: none.
-    #[serde(default)]
     pub burn_rate: Option<WindowBurnRate>,
     /// Minimum number of attempts; with fewer, the window is unknown. Default: 20, or more if a single failed or slow
     /// attempt could exceed a limit: 100 for `p99`, 50 for an `error_ratio` of 0.02.
-    #[serde(default)]
     pub at_least: Option<u32>,
 }
 

@@ -75,7 +75,7 @@ pub struct MemberRequest {
     /// The caller, as identified by the member that received the request.
     pub by: String,
     /// `by` with the details of the credential. It is a separate field, because earlier releases cannot parse them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub identity: Option<String>,
     /// The caller's maximum role. A token may have a lower role than its owner.
     #[serde(default)]

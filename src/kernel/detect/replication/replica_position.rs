@@ -12,13 +12,12 @@ pub(crate) struct ReplicaPosition {
     /// The timeline that it last streamed. A replica whose source is gone may not report one.
     pub(crate) history: Option<String>,
     /// The position that it has replayed, and the time of its first observation there.
-    #[serde(default)]
     pub(crate) replayed: Option<(MonoTime, u64)>,
     /// The arrival time of the first response with that position, by which it had been replayed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) replayed_by: Option<MonoTime>,
     /// The last observation with a lower `offset`. Its source has sent something since.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) advanced_after: Option<MonoTime>,
     /// Bytes at the end of `offset` that were neither replayed nor received over a working stream.
     #[serde(default)]

@@ -76,7 +76,7 @@ struct VolatileState {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     more_drivers: Vec<Driver>,
     started: Now,
-    #[serde(rename = "store_trouble", default)]
+    #[serde(rename = "store_trouble")]
     store_error: Option<String>,
     #[serde(rename = "one_at_a_time", default, skip_serializing_if = "std::ops::Not::not")]
     serial_runs_only: bool,
@@ -96,7 +96,7 @@ struct VolatileState {
     unrecorded_orders: Orders,
     #[serde(default, skip_serializing_if = "WaitingMoves::is_empty")]
     waiting_moves: WaitingMoves,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     databases_visited_at: Option<MonoTime>,
     #[serde(rename = "telling")]
     notification_schedule: NotificationSchedule,
@@ -124,7 +124,7 @@ struct ScenarioSnapshot {
     #[serde(rename = "held_since")]
     met_since: Option<MonoTime>,
     unknown_since: Option<MonoTime>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     cleared_since: Option<MonoTime>,
     #[serde(rename = "blind")]
     is_unevaluable: bool,
@@ -138,26 +138,26 @@ struct ScenarioSnapshot {
     second_primaries: Vec<ProbeName>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_fence_started: bool,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     probe_down: Option<ProbeDown>,
     not_before: Option<MonoTime>,
     #[serde(default, skip_serializing_if = "Downtime::is_empty")]
     downtime: Downtime,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_silenced: bool,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     silenced_until: Option<MonoTime>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     differs_since: Option<MonoTime>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     reported_conflict: Option<ReportedConflict>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     astray_since: Option<MonoTime>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     reports_requested: Option<MonoTime>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     working_parts: Option<Vec<ProbeName>>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     told_way_out: Option<ToldWayOut>,
     wake: Option<MonoTime>,
 }

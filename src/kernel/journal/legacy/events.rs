@@ -72,7 +72,7 @@ pub enum Event {
     },
     Replicated {
         records: Vec<Record>,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         within: Option<Duration>,
     },
     LeadsApart {

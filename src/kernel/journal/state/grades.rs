@@ -23,6 +23,6 @@ pub struct Graded {
     /// The time of the grade.
     pub at: WallTime,
     /// The operator's explanation.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
 }

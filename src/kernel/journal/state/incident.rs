@@ -46,7 +46,7 @@ pub struct Incident {
     /// The operator who acknowledged it.
     pub acknowledged_by: Option<String>,
     /// The newest decision.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[doc(hidden)]
     pub policy_decision: Option<PolicyDecision>,
     /// The released view of `policy_decision`.
@@ -66,32 +66,26 @@ pub struct Incident {
     /// The standbys' replication state when the incident opened, or when the primary failed afterwards.
     pub replication: Vec<ReplicationEvidence>,
     /// The time at which `replication` was recorded. `None` if it dates from the opening.
-    #[serde(default)]
     pub replication_seen: Option<WallTime>,
     /// The number of times that `replication` was updated.
     #[serde(default)]
     pub replication_changes: u32,
     /// The widest extent of the outage, according to the verdicts.
-    #[serde(default)]
     pub extent: Option<Extent>,
     /// The reason that this scenario may act while other scenarios' conditions are also met, as of the newest decision
     /// to act.
-    #[serde(default)]
     pub choice: Option<Choice>,
     /// The receivers that were notified, their responses, and the outstanding duties.
     #[serde(default)]
     pub told: NotificationState,
     /// The objectives that the incident is measured against. `None` in journals from versions that did not record them.
-    #[serde(default)]
     pub objectives: Option<Objectives>,
     /// The first time that alert-only mode would have acted.
-    #[serde(default)]
     pub would_act: Option<WouldAct>,
     /// An operator's later grade of `would_act`.
-    #[serde(default)]
     pub grade: Option<Graded>,
     /// The declaration, if an operator opened the incident instead of a condition.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub declared: Option<Declaration>,
     /// The incident's events, in order.
     pub timeline: Vec<(WallTime, String)>,
@@ -99,16 +93,16 @@ pub struct Incident {
     #[serde(default)]
     pub records: (u64, u64),
     /// The first incident of the same service or regional outage, if another incident detected it earlier.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub outage_of: Option<IncidentId>,
     /// The earlier run that failed the service over, if the service had not failed back and so was not in this region.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub left_by: Option<RunId>,
     /// The time at which another scenario's run recovered the service.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) recovered_by_other: Option<WallTime>,
     /// The finished outage, as counted against the service's SLO.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) outage: Option<Outage>,
     /// What reprotects found and saved in the region that its failover left.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -80,7 +80,7 @@ pub struct Ledger {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_typed_records: bool,
     /// The cluster's leader and its term.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub leader: Option<(VantageId, Term)>,
     /// The mode set at run time, and the operator who set it.
     pub mode: Option<(Mode, String)>,

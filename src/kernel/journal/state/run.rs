@@ -22,7 +22,7 @@ pub struct RunLedger {
     pub id: RunId,
     pub incident: Option<IncidentId>,
     /// The time at which its incident opened.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub opened: Option<WallTime>,
     pub scenario: ScenarioName,
     /// The service that it moves.
@@ -64,7 +64,7 @@ pub struct RunLedger {
     /// The indexes of the steps with a recorded intent, in that order. Compensation goes in reverse.
     pub intended: Vec<usize>,
     /// Its abort, once that has begun.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[doc(hidden)]
     pub abort: Option<Abort>,
     /// The released view of `abort`.
@@ -73,13 +73,13 @@ pub struct RunLedger {
     /// The result and the end time.
     pub ended: Option<(RunResult, WallTime)>,
     /// The operator who paused this run alone.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub paused: Option<String>,
     /// The drill's result, once its rehearsed part has finished.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub judged: Option<DrillResult>,
     /// The run that preempted this drill.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub set_aside: Option<String>,
     /// True if it finishes a move that a narrower scenario started. Both count as one failover.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -90,7 +90,7 @@ pub struct ServiceClaims {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unlike: Vec<RegionName>,
     /// The backup of a service that has a database. It is no claim, and does not change whether the service is protected.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupView>,
 }
 

@@ -30,13 +30,13 @@ pub struct EventView {
     #[serde(default)]
     pub name: EventName,
     /// The highest severity of its incidents.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub severity: Option<Severity>,
     /// The time at which its last incident closed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub ended: Option<WallTime>,
     /// The operator who acknowledged it; `None` while an open incident is unacknowledged.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub acknowledged_by: Option<String>,
     /// Its approvals and denials, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -46,7 +46,7 @@ pub struct EventView {
     pub members: Vec<EventMember>,
     /// The time at which all services were back, or will be if open requests are approved now. `None` if that cannot be
     /// predicted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub all_back: Option<WallTime>,
 }
 

@@ -13,16 +13,15 @@ use crate::model::{
 pub struct IncidentView {
     pub id: IncidentId,
     pub scenario: ScenarioName,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub service: Option<ServiceName>,
     /// The first incident of its regional event; `None` for the first incident itself and for an independent one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub event: Option<IncidentId>,
     pub severity: Severity,
     /// The time of the first failed observation.
     pub outage_start: WallTime,
     /// The widest extent of the outage.
-    #[serde(default)]
     pub extent: Option<Extent>,
     /// The time at which the condition became true.
     pub opened: WallTime,

@@ -43,7 +43,6 @@ pub struct PlacementView {
     /// The region in which it runs.
     pub active: RegionName,
     /// The first of its `regions`, to which `failoverd failback` returns it.
-    #[serde(default)]
     pub home: Option<RegionName>,
     /// The time of its last move; `None` if it has never moved.
     pub since: Option<WallTime>,
@@ -73,13 +72,12 @@ pub struct StandbyView {
     /// Its state as a standby.
     pub state: StandbyState,
     /// The plan that switches the service over to it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub switchover: Option<PlanName>,
     /// The time for which that switchover is expected to pause writes; `None` without a database.
-    #[serde(default)]
     pub write_pause: Option<HumanDuration>,
     /// The plan that makes it a standby again.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub reprotect: Option<PlanName>,
 }
 

@@ -32,7 +32,6 @@ pub struct ProbeView {
     /// Its target's region.
     pub region: Option<RegionName>,
     /// Its target's zone.
-    #[serde(default)]
     pub zone: Option<ZoneName>,
     /// True if the probe is an anchor.
     pub anchor: bool,
@@ -54,7 +53,6 @@ pub struct ProbeView {
     /// True if the probe runs at the fast interval.
     pub fast: bool,
     /// For a flapping probe, the end of its suppression if it does not change again.
-    #[serde(default)]
     pub flapping_until: Option<WallTime>,
 }
 

@@ -28,10 +28,9 @@ pub struct RunView {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub planned: bool,
     /// The time at which all steps had ended, except those that come after the recovery.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub recovered: Option<WallTime>,
     /// The data loss predicted at the start; `None` if it was unknown.
-    #[serde(default)]
     pub predicted_loss: Option<HumanDuration>,
     /// The predicted loss in bytes and transactions.
     #[serde(default)]
@@ -50,10 +49,10 @@ pub struct RunView {
     /// The operator or event that is aborting the run.
     pub aborting_by: Option<String>,
     /// The operator who paused the run.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub paused_by: Option<String>,
     /// The step that cannot be undone.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub point_of_no_return: Option<StepName>,
     /// True if the run is past its point of no return.
     pub past_no_return: bool,
@@ -64,13 +63,13 @@ pub struct RunView {
     /// The time breakdown.
     pub split: SplitView,
     /// For a drill, its target.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub drill_on: Option<DrillTarget>,
     /// For a drill, its verdict once there is one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub verdict: Option<DrillVerdict>,
     /// For a suspended drill, the run that it yielded to.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub set_aside: Option<String>,
 }
 
@@ -115,7 +114,7 @@ pub struct StepView {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub output: Vec<String>,
     /// The guard that stopped the step, if any.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub stopped_by: Option<StopReason>,
 }
 

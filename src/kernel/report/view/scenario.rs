@@ -17,13 +17,13 @@ use crate::wording::names::Procedure;
 pub struct ScenarioView {
     pub name: ScenarioName,
     /// The service that it moves.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub service: Option<ServiceName>,
     /// The service's home region, if its probes identify one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub region: Option<RegionName>,
     /// During an incident: the region that its plan moves the service to.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub fails_over_to: Option<RegionName>,
     /// True if the plan runs when an approval request gets no response.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -44,10 +44,8 @@ pub struct ScenarioView {
     /// The open incident.
     pub incident: Option<IncidentId>,
     /// The extent of the outage so far.
-    #[serde(default)]
     pub extent: Option<Extent>,
     /// The reason that this scenario was chosen to act, if others are met at the same time.
-    #[serde(default)]
     pub choice: Option<Choice>,
     /// The policy's decision; `None` while the condition is not met.
     #[serde(serialize_with = "decision_code::serialize")]
@@ -56,7 +54,6 @@ pub struct ScenarioView {
     pub guards: Vec<GuardView>,
     pub plan: Option<PlanName>,
     /// The hash of the current plan. An approval that names it is bound to it.
-    #[serde(default)]
     pub plan_hash: Option<PlanHash>,
     /// The recovery-time objective.
     pub rto: HumanDuration,
@@ -70,7 +67,7 @@ pub struct ScenarioView {
     #[serde(default)]
     pub predicted_writes: Writes,
     /// The probes of two servers that both accept writes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub two_primaries: Option<(ProbeName, ProbeName)>,
     /// The costs of waiting and of failing over; empty while nothing is down.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -79,7 +76,7 @@ pub struct ScenarioView {
     pub outage_start: Option<WallTime>,
     /// During an incident: the time at which the service was back, in whichever region. The incident stays open while
     /// its condition is met.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub recovered: Option<WallTime>,
     /// `outage_start + rto`.
     pub deadline: Option<WallTime>,

@@ -110,10 +110,10 @@ pub struct StatusView {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub requests: Vec<RequestView>,
     /// Cluster only: the leader and the members.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub members: Option<MembershipView>,
     /// Set if the configuration files differ from the configuration in use.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub config: Option<ConfigView>,
 }
 
@@ -121,7 +121,7 @@ pub struct StatusView {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ConfigView {
     /// The last reload, if it was refused.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub refused: Option<RefusedReload>,
     /// The files that were edited since they were loaded.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

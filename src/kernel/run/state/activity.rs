@@ -26,19 +26,19 @@ pub(crate) struct Activity {
     pub(crate) backed_off_attempt: u32,
     #[serde(rename = "doing")]
     pub(crate) state: ActivityState,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) gate: Option<GateWait>,
     /// The step's last error, or what its verification still waits for.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) last_error: Option<String>,
     /// What its last call found in its way.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) blocker: Option<Blocker>,
     /// The time at which its verification last reported something new.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) progressed: Option<MonoTime>,
     /// The time at which a fence that cannot arrive stops waiting for its call.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) give_up_at: Option<MonoTime>,
     /// True if the step timed out once and resumed automatically.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -21,7 +21,7 @@ pub(crate) struct DrillScheduler {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) plans: BTreeMap<PlanName, Option<WallTime>>,
     /// The time at which a plan is next due, or tried again.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) plan_wake: Option<MonoTime>,
     /// The scheduled plans that are reported as overdue, until they start.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]

@@ -33,12 +33,12 @@ pub(crate) struct Driver {
     /// The gate in front of each step.
     #[serde(default)]
     pub(crate) gates: Vec<Option<Gate>>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) pending_change: Option<PendingChange>,
     #[serde(default)]
     pub(crate) overdue: Overdue,
     /// The time at which a gate last requested attempts of the probes that are out of reach.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) asked_lost_at: Option<MonoTime>,
 }
 

@@ -23,7 +23,7 @@ pub(crate) enum Precheck {
         down: Vec<ProbeName>,
         /// The time since which enough anchors have responded. `None` if this daemon was isolated and other vantages
         /// confirmed the outage.
-        #[serde(rename = "anchored", default)]
+        #[serde(rename = "anchored")]
         anchored_since: Option<MonoTime>,
         /// True if one of those probes has since responded, or the anchors have gone silent. The precheck is then
         /// repeated before the first change.

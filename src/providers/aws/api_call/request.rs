@@ -15,19 +15,14 @@ use crate::sdk::failure::Failure;
 #[serde(deny_unknown_fields)]
 pub struct AwsRequest {
     /// For JSON APIs: the header `X-Amz-Target`, such as `AWSEvents.EnableRule`.
-    #[serde(default)]
     pub target: Option<String>,
     /// For query APIs: the operation, such as `ModifyRule`.
-    #[serde(default)]
     pub action: Option<String>,
     /// With `action`: the version of the API. With `target`: the JSON version, `1.0` or `1.1` (default).
-    #[serde(default)]
     pub version: Option<String>,
     /// For REST APIs: the method (default `GET`).
-    #[serde(default)]
     pub method: Option<String>,
     /// For REST APIs: the path and query, URL-encoded.
-    #[serde(default)]
     pub path: Option<String>,
     /// Parameters of the operation.
     #[serde(default)]

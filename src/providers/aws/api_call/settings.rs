@@ -31,7 +31,6 @@ pub struct AwsCall {
     /// Signing name of the API, such as `events`, `lambda` or `elasticloadbalancing`.
     pub api: String,
     /// Host of the API (default: `API.REGION.amazonaws.com`). It must belong to AWS.
-    #[serde(default)]
     pub host: Option<String>,
     /// Permissions that the requests need on `touches`, such as `events:EnableRule`.
     pub needs: Vec<String>,
@@ -52,7 +51,6 @@ pub struct AwsCall {
     pub busy_when: Map<String, Value>,
     /// Request that undoes the change. In it, `{ before = "/JSON/pointer" }` is a value of the answer to `look` before
     /// the change. That value is stored in the journal.
-    #[serde(default)]
     pub undo: Option<Box<AwsRequest>>,
     /// Whether the request creates what `look` asks for, so that "not found" means "not done" (default: false).
     #[serde(default)]
@@ -61,7 +59,6 @@ pub struct AwsCall {
     #[serde(default)]
     pub effect: AwsEffect,
     /// Name of the promoted service, for the guard "one promotion per service and epoch". Required for `promote`.
-    #[serde(default)]
     pub service: Option<String>,
 }
 

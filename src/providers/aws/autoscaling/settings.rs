@@ -44,7 +44,7 @@ pub struct AutoscalingSetDesired {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep_limits: bool,
     /// Share of the instances, from 1 to 100, at which the step is done (default: 100). The rest keeps starting.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub done_at_percent: Option<u8>,
     /// Whether instances count only once they are healthy in each of the load balancer's target groups (default:
     /// false). If the health check needs the database, put the step after the promotion.

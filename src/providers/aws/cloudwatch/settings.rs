@@ -41,19 +41,15 @@ pub struct CloudwatchProbe {
     pub metrics: Vec<CloudwatchMetric>,
     /// Metric math expression over the ids of the metrics, for example `m2/m1*100`. Default: the value of the
     /// single metric. <https://docs.aws.amazon.com/AmazonCloudWatch/latest/monitoring/using-metric-math.html>
-    #[serde(default)]
     pub expression: Option<String>,
     /// Upper threshold. A datapoint crosses it if it is greater. Default: none.
-    #[serde(default)]
     pub above: Option<f64>,
     /// Lower threshold. A datapoint crosses it if it is smaller. Default: none.
-    #[serde(default)]
     pub below: Option<f64>,
     /// Number of datapoints that must cross the threshold. Default: 1.
     #[serde(default = "one")]
     pub datapoints_to_alarm: u32,
     /// Number of the newest datapoints to evaluate, at most 100. Default: `datapoints_to_alarm`.
-    #[serde(default)]
     pub of: Option<u32>,
 }
 

@@ -26,7 +26,6 @@ pub struct DynamodbProbe {
     /// Name of the table.
     pub table: String,
     /// Region of the replica to check (default: the table in `region`).
-    #[serde(default)]
     pub replica: Option<String>,
 }
 

@@ -36,7 +36,6 @@ pub struct EcsUpdateService {
     pub service: String,
     /// Desired number of tasks (default: unchanged), or
     /// `{ like = "us-east-1", percent = 100 }` for as many as that region had.
-    #[serde(default)]
     pub desired_count: Option<Count>,
     /// Whether to stop tasks if there are more (default: false, because a scaling policy may have had a reason for more).
     /// 0 always means none.
@@ -49,7 +48,7 @@ pub struct EcsUpdateService {
     #[serde(default)]
     pub force_new_deployment: bool,
     /// Share of the tasks, from 1 to 100, at which the step is done (default: 100). The rest keeps starting.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub done_at_percent: Option<u8>,
     /// Whether tasks count only once they are healthy in each of the load balancer's target groups (default:
     /// false). If the health check needs the database, put the step after the promotion.

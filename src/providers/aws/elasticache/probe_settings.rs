@@ -29,7 +29,7 @@ pub struct ElasticacheProbe {
     /// ID of the global datastore that it belongs to. With it, the probe reports whether the group is the primary or a
     /// secondary, and reads the lag of a secondary from CloudWatch. It can then be named in a scenario's `replication`.
     /// Default: none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub global_replication_group: Option<String>,
 }
 

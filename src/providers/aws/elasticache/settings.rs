@@ -87,14 +87,11 @@ pub struct ElasticacheFailover {
     /// ID of the replication group.
     pub replication_group: String,
     /// Cache cluster ID of the current primary, if AWS chooses the new one. Give either this or `to`.
-    #[serde(default)]
     pub from: Option<String>,
     /// Cache cluster ID of the new primary. Give either this or `from`.
-    #[serde(default)]
     pub to: Option<String>,
     /// Name of the promoted service, for the guard "one promotion per service and epoch" (default: the value of
     /// `replication_group`).
-    #[serde(default)]
     pub service: Option<String>,
 }
 
@@ -181,7 +178,6 @@ pub struct ElasticacheFailoverGlobal {
     pub replication_group: String,
     /// Name of the promoted service, for the guard "one promotion per service and epoch" (default: the value of
     /// `global_replication_group`).
-    #[serde(default)]
     pub service: Option<String>,
 }
 

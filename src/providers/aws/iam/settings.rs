@@ -32,7 +32,6 @@ pub struct IamDeactivateAccessKey {
     pub access_key_id: String,
     /// Region whose endpoint and credentials are used. The default is the region of the IAM control plane: `us-east-1`,
     /// or, if all `[regions]` are in GovCloud or China, `us-gov-west-1` or `cn-north-1`.
-    #[serde(default)]
     pub region: Option<String>,
 }
 

@@ -39,14 +39,12 @@ pub struct RdsProbe {
     /// AWS region of the instance or cluster.
     pub region: String,
     /// Identifier of the DB instance. Default: none. Alternative to `cluster`.
-    #[serde(default)]
     pub instance: Option<ServerName>,
     /// Identifier of the DB cluster. Default: none. Alternative to `instance`.
-    #[serde(default)]
     pub cluster: Option<String>,
     /// Identifier of the Aurora global database that `cluster` belongs to. With it, the probe reports whether the
     /// cluster is the primary or a secondary. Default: none. This takes a second API call in each attempt.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub global_cluster: Option<String>,
     /// Report the database as degraded if maintenance is scheduled (cause `maintenance_pending`). Default: false. This
     /// takes a second API call in each attempt.

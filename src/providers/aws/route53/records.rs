@@ -29,7 +29,7 @@ pub(crate) struct Route {
     /// The record's target.
     pub to: Target,
     /// The ID of the associated health check.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub health_check: Option<String>,
 }
 

@@ -44,18 +44,16 @@ pub struct Route53UpsertAlias {
     pub dual_stack: bool,
     /// Set identifier of an existing weighted, latency, failover or other non-simple record. It keeps its routing policy
     /// and its health check.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub set_identifier: Option<String>,
     /// ID of the health check that the record gets (default: the one that it has).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub health_check: Option<String>,
     /// Target of an alias record: a DNS name, or `REGION:NAME` for an Application or Network Load Balancer in the same
     /// account. For a plain record, use `values`.
-    #[serde(default)]
     pub target: Option<String>,
     /// ID of the hosted zone of the target, for an alias record. Not needed for load balancers, CloudFront and Global
     /// Accelerator.
-    #[serde(default)]
     pub target_zone: Option<String>,
     /// Whether Route 53 checks the health of the target, for an alias record (default: false, which keeps the
     /// setting of an existing alias).
@@ -65,15 +63,12 @@ pub struct Route53UpsertAlias {
     #[serde(default)]
     pub values: Vec<String>,
     /// TTL of the record, for a plain record (default: the TTL that it has, or 60s for a new one).
-    #[serde(default)]
     pub ttl: Option<HumanDuration>,
     /// Name of the TXT record that stores the epoch (default: the name of the record with the prefix `_failoverd.`).
     /// With `""`, no epoch is stored, and a daemon with an older epoch can change the record back.
-    #[serde(default)]
     pub sentinel: Option<String>,
     /// Region whose endpoint and credentials are used. The default is the region of the Route 53 control plane:
     /// `us-east-1`, or, if all `[regions]` are in GovCloud or China, `us-gov-west-1` or `cn-northwest-1`.
-    #[serde(default)]
     pub region: Option<String>,
 }
 

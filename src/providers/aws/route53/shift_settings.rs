@@ -37,13 +37,10 @@ pub struct Route53Shift {
     #[serde(default)]
     pub weights: BTreeMap<String, u32>,
     /// Set identifier of the failover record that becomes the primary. The other one becomes the secondary.
-    #[serde(default)]
     pub primary: Option<String>,
     /// Name of the TXT record that stores the epoch, as for `route53.upsert_alias`.
-    #[serde(default)]
     pub sentinel: Option<String>,
     /// Region whose endpoint is used (default: that of the Route 53 control plane).
-    #[serde(default)]
     pub region: Option<String>,
 }
 

@@ -36,23 +36,18 @@ pub struct S3Fetch {
     /// Name of the bucket.
     pub bucket: String,
     /// Key of the object. Give either this or `prefix`.
-    #[serde(default)]
     pub key: Option<String>,
     /// Prefix of the keys. The object that was modified last is downloaded. Give either this or `key`.
-    #[serde(default)]
     pub prefix: Option<String>,
     /// Absolute path of the local file. An existing file is replaced. The directory is created if its parent exists.
     pub to: PathBuf,
     /// Maximum size of the object in bytes (default: 107374182400, which is 100 GiB). A larger one is refused.
-    #[serde(default)]
     pub max_bytes: Option<u64>,
     /// Maximum age of the object. An older one is refused.
-    #[serde(default)]
     pub max_age: Option<HumanDuration>,
     /// Required format of the object: `postgres_dump`, or `postgres_custom_dump` for one in the custom format (default:
     /// what the `postgres.restore` of the plan that restores the file needs). Another one is refused before anything is
     /// changed, and readiness checks verify it regularly.
-    #[serde(default)]
     pub holds: Option<Holds>,
 }
 
@@ -166,7 +161,6 @@ pub struct S3Put {
     /// Absolute path of the file.
     pub file: PathBuf,
     /// How long the objects that failoverd put below `prefix` are kept (default: forever). The newest three always stay.
-    #[serde(default)]
     pub keep: Option<HumanDuration>,
 }
 

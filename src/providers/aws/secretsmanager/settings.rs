@@ -44,10 +44,8 @@ pub struct SecretsmanagerPut {
     #[serde(default)]
     pub hosts: BTreeMap<String, String>,
     /// New text, for a plain text secret.
-    #[serde(default)]
     pub whole: Option<SecretText>,
     /// New host, for a plain text secret that is one URL. Add the port if it changes too.
-    #[serde(default)]
     pub host: Option<String>,
     /// Whether to make a replica a standalone secret first (default: false). It then no longer follows its primary.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

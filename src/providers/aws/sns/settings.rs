@@ -22,12 +22,10 @@ use model::{EffectKind, HumanDuration, Repeat, Touch};
 #[serde(deny_unknown_fields)]
 pub struct SnsPublish {
     /// Region of the topic (default: the region in its ARN).
-    #[serde(default)]
     pub region: Option<String>,
     /// ARN of the topic.
     pub topic: String,
     /// Subject of the message, in ASCII. It is cut after 100 characters.
-    #[serde(default)]
     pub subject: Option<String>,
     /// Text of the message.
     pub message: String,

@@ -25,16 +25,13 @@ in_cluster! {
     /// <https://fluxcd.io/flux/components/kustomize/kustomizations/#suspend>
     pub struct KubernetesSuspend {
         /// Argo CD Application: `namespace/name`. Give this, `kustomization`, `helm_release` or `cronjob`.
-        #[serde(default)]
         pub application: Option<String>,
         /// Flux Kustomization: `namespace/name`.
-        #[serde(default)]
         pub kustomization: Option<String>,
         /// Flux HelmRelease: `namespace/name`.
-        #[serde(default)]
         pub helm_release: Option<String>,
         /// CronJob: `namespace/name`.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         pub cronjob: Option<String>,
     }
 }

@@ -29,10 +29,8 @@ macro_rules! in_cluster {
         pub struct $name {
             /// Path of the kubeconfig (default: `$KUBECONFIG`, then `~/.kube/config`, then the in-cluster service
             /// account).
-            #[serde(default)]
             pub kubeconfig: Option<std::path::PathBuf>,
             /// Context of the kubeconfig (default: the current context).
-            #[serde(default)]
             pub context: Option<String>,
             $( $(#[$meaning])* pub $field: $type, )*
         }

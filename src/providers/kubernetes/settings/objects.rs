@@ -104,7 +104,6 @@ in_cluster! {
         /// Path of the file or directory.
         pub path: PathBuf,
         /// Namespace of objects that name none (default: `default`).
-        #[serde(default)]
         pub namespace: Option<String>,
         /// Whether to take over fields that another field manager owns (default: false, which reports the conflict).
         #[serde(default)]
@@ -216,7 +215,6 @@ in_cluster! {
         #[serde(default)]
         pub nodes: Vec<String>,
         /// Label selector for the nodes: `topology.kubernetes.io/zone=us-east-1a`. Give either this or `nodes`.
-        #[serde(default)]
         pub selector: Option<String>,
     }
 }

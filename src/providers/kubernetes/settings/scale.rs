@@ -29,13 +29,13 @@ in_cluster! {
     /// <https://kubernetes.io/docs/reference/kubernetes-api/workload-resources/deployment-v1/>
     pub struct KubernetesScale {
         /// Deployment to change: `namespace/name`. Give this, `statefulset` or `rollout`.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         pub deployment: Option<String>,
         /// StatefulSet to change: `namespace/name`.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         pub statefulset: Option<String>,
         /// Argo Rollout to change: `namespace/name`.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         pub rollout: Option<String>,
         /// Number of replicas, or `{ like = "us-east-1", percent = 100 }` for as many as that context had.
         pub replicas: Count,

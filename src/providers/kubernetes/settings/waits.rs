@@ -23,19 +23,14 @@ in_cluster! {
         /// Object to wait for: `kind/name`, such as `deployment/api`, `node/n1` or `certificate/shop`.
         pub resource: String,
         /// Namespace of the object, if its kind has namespaces.
-        #[serde(default)]
         pub namespace: Option<String>,
         /// `apiVersion` of the kind: `cert-manager.io/v1`. Not needed for the kinds of Kubernetes itself.
-        #[serde(default)]
         pub api_version: Option<String>,
         /// Condition to wait for: `Available` or `Ready=False`. Give either this, or `pointer` and `equals`.
-        #[serde(default)]
         pub condition: Option<String>,
         /// JSON pointer to the field: `/status/phase`.
-        #[serde(default)]
         pub pointer: Option<String>,
         /// Value to wait for at `pointer`.
-        #[serde(default)]
         pub equals: Option<Value>,
     }
 }
@@ -105,10 +100,8 @@ in_cluster! {
         /// Namespace of the pods.
         pub namespace: String,
         /// Label selector for the pods: `app=api` (default: all pods).
-        #[serde(default)]
         pub selector: Option<String>,
         /// Minimum number of pods (default: 1).
-        #[serde(default)]
         pub at_least: Option<u32>,
     }
 }
@@ -147,10 +140,8 @@ in_cluster! {
     /// Not guaranteed: that a load balancer or an ingress already sends traffic to these endpoints.
     pub struct KubernetesEndpointsReady {
         /// One Service: `namespace/name`. Give either this or `namespace`.
-        #[serde(default)]
         pub service: Option<String>,
         /// Namespace whose Services are checked. Give either this or `service`.
-        #[serde(default)]
         pub namespace: Option<String>,
     }
 }

@@ -31,7 +31,6 @@ in_cluster! {
         /// Deployment to change: `namespace/name`.
         pub deployment: String,
         /// Name of the container (default: the only one).
-        #[serde(default)]
         pub container: Option<String>,
         /// Variables to set, and their values.
         #[serde(default)]
@@ -130,16 +129,13 @@ in_cluster! {
     /// checks.
     pub struct KubernetesRolloutRestart {
         /// One Deployment: `namespace/name`. Give this, `deployments` or `namespace`.
-        #[serde(default)]
         pub deployment: Option<String>,
         /// Several Deployments: a list of `namespace/name`.
         #[serde(default)]
         pub deployments: Vec<String>,
         /// Namespace whose Deployments are selected: all of them, or those that match `selector`.
-        #[serde(default)]
         pub namespace: Option<String>,
         /// Label selector, for `namespace`: `app=api,tier!=batch`.
-        #[serde(default)]
         pub selector: Option<String>,
         /// Whether to wait until the rollouts have finished (default: true).
         #[serde(default = "yes")]
@@ -155,16 +151,13 @@ in_cluster! {
     /// Not guaranteed: that the pods stay available, or that they serve more than their readiness probe checks.
     pub struct KubernetesRolloutStatus {
         /// One Deployment: `namespace/name`. Give this, `deployments` or `namespace`.
-        #[serde(default)]
         pub deployment: Option<String>,
         /// Several Deployments: a list of `namespace/name`.
         #[serde(default)]
         pub deployments: Vec<String>,
         /// Namespace whose Deployments are selected: all of them, or those that match `selector`.
-        #[serde(default)]
         pub namespace: Option<String>,
         /// Label selector, for `namespace`: `app=api,tier!=batch`.
-        #[serde(default)]
         pub selector: Option<String>,
     }
 }
@@ -325,7 +318,6 @@ in_cluster! {
         /// Deployment to change: `namespace/name`.
         pub deployment: String,
         /// Revision to roll back to, as shown by `kubectl rollout history` (default: the previous version).
-        #[serde(default)]
         pub to_revision: Option<u32>,
         /// Whether to wait until the rollout has finished (default: true).
         #[serde(default = "yes")]

@@ -28,7 +28,7 @@ pub(crate) struct Record {
     #[serde(default)]
     pub(crate) reason: String,
     /// The sentence that says where the errant transactions can be read by themselves.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) listing: Option<String>,
     /// The run that completed the rejoin. A later one does not report the same writes again.
     pub(crate) reported_by: Option<RunId>,

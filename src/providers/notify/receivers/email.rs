@@ -45,19 +45,15 @@ pub struct NotifyEmail {
     /// Host name of the SMTP server. It must match the server's certificate.
     pub host: String,
     /// Port of the server (default: 587 for `starttls`, 465 for `tls`, 25 for `none`).
-    #[serde(default)]
     pub port: Option<u16>,
     /// Encryption of the connection to the server.
     #[serde(default)]
     pub security: EmailSecurity,
     /// Certificate authorities that verify the server's certificate, PEM (default: the system's authorities).
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
     /// User name for the login. It requires `password`.
-    #[serde(default)]
     pub username: Option<SecretText>,
     /// Password for the login. Write a reference to it.
-    #[serde(default)]
     pub password: Option<SecretText>,
     /// Sender, for example `failoverd@shop.example` or `Shop <failoverd@shop.example>`.
     pub from: String,

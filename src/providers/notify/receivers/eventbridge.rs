@@ -34,7 +34,6 @@ pub struct NotifyEventbridge {
     /// AWS region of the bus.
     pub region: String,
     /// Name or ARN of the bus (default `default`). AWS accepts and drops events for a bus that does not exist.
-    #[serde(default)]
     pub bus: Option<String>,
 }
 

@@ -24,7 +24,6 @@ pub struct NotifyJsm {
     #[serde(default)]
     pub teams: Vec<String>,
     /// URL of the API (default `https://api.atlassian.com/jsm/ops/integration`).
-    #[serde(default)]
     pub url: Option<String>,
 }
 

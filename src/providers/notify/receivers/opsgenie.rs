@@ -29,7 +29,6 @@ pub struct NotifyOpsgenie {
     #[serde(default)]
     pub teams: Vec<String>,
     /// URL of the API (default `https://api.opsgenie.com`; in the EU `https://api.eu.opsgenie.com`).
-    #[serde(default)]
     pub url: Option<String>,
 }
 

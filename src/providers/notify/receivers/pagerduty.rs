@@ -25,7 +25,6 @@ pub struct NotifyPagerduty {
     /// Integration key of the service.
     pub routing_key: SecretText,
     /// URL of the API (default `https://events.pagerduty.com`; in the EU `https://events.eu.pagerduty.com`).
-    #[serde(default)]
     pub url: Option<String>,
 }
 

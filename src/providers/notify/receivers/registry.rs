@@ -86,32 +86,25 @@ receivers! {
     pub struct NotifyRoute {
         /// Which notifications the receiver gets. `page` (default): only what needs an operator now. `info`:
         /// everything.
-        #[serde(default)]
         pub from: Option<NotifyFrom>,
         /// The one person who reads this receiver and may approve. Each approval request carries a signed link (see
         /// `[console]`), and whoever has the link can approve in this person's name.
-        #[serde(default)]
         pub approver: Option<String>,
         /// Who reads this receiver. This determines what they get, and in which words (default `internal`; for a status
         /// page `status-page`).
-        #[serde(default)]
         pub audience: Option<Audience>,
         /// Receiver that is also notified if this one has failed several times. `failoverd notices` lists what was not
         /// delivered.
-        #[serde(default)]
         pub fallback: Option<String>,
         /// With `s3`: store the report of each incident when it closes, as Markdown, HTML and JSON, instead of
         /// notifications.
         #[serde(default)]
         pub reports: bool,
         /// ARN of a role that failoverd assumes for the AWS calls of this receiver (default: its own credentials).
-        #[serde(default)]
         pub role_arn: Option<String>,
         /// External ID that the role asks for.
-        #[serde(default)]
         pub external_id: Option<String>,
         /// Profile of the shared AWS configuration files to use. With `role_arn`, it is the profile that assumes the role.
-        #[serde(default)]
         pub profile: Option<String>,
     }
     sns: NotifySns,

@@ -32,7 +32,6 @@ pub struct NotifyS3 {
     /// Name of the bucket. Enable Object Lock, so that nobody on this machine can change what is stored.
     pub bucket: String,
     /// Prefix of the object keys, for example `failoverd/`.
-    #[serde(default)]
     pub prefix: Option<String>,
 }
 

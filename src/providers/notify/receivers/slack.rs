@@ -28,16 +28,12 @@ use model::{AlertStatus, Audience, IncidentId, Notice, NoticeKind};
 #[serde(deny_unknown_fields)]
 pub struct NotifySlack {
     /// Bot token with the scope `chat:write`.
-    #[serde(default)]
     pub token: Option<SecretText>,
     /// ID of the channel, for example `C0123456789`. The bot must be a member of the channel.
-    #[serde(default)]
     pub channel: Option<String>,
     /// URL of an incoming webhook, in place of `token` and `channel`.
-    #[serde(default)]
     pub webhook: Option<SecretText>,
     /// URL of the Slack API (default `https://slack.com/api`).
-    #[serde(default)]
     pub url: Option<String>,
 }
 

@@ -26,7 +26,6 @@ use model::{Audience, Notice};
 #[serde(deny_unknown_fields)]
 pub struct NotifySns {
     /// AWS region of the topic (default: the region in the ARN).
-    #[serde(default)]
     pub region: Option<String>,
     /// ARN of the topic.
     pub topic: String,

@@ -39,19 +39,14 @@ pub struct NotifyStatuspage {
     #[serde(default)]
     pub components: Vec<String>,
     /// Text when the incident opens.
-    #[serde(default)]
     pub investigating: Option<String>,
     /// Text when the failover starts.
-    #[serde(default)]
     pub identified: Option<String>,
     /// Text when the service has recovered.
-    #[serde(default)]
     pub monitoring: Option<String>,
     /// Text when the incident is over.
-    #[serde(default)]
     pub resolved: Option<String>,
     /// URL of the API (default `https://api.statuspage.io`).
-    #[serde(default)]
     pub url: Option<String>,
 }
 

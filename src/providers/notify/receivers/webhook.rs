@@ -32,11 +32,9 @@ pub struct NotifyWebhook {
     #[serde(default)]
     pub headers: BTreeMap<String, SecretText>,
     /// Secret that signs each delivery: `x-failoverd-signature: t=SECONDS,v1=HEX`, the HMAC-SHA-256 of `SECONDS.BODY`.
-    #[serde(default)]
     pub secret: Option<SecretText>,
     /// Body to send in place of the notification, for example to your own status page. Its texts can use the variables
     /// of message templates, with `subject` and `body` as the audience reads them.
-    #[serde(default)]
     pub json: Option<serde_json::Value>,
     /// Send each notification as a CloudEvent 1.0 of the type `failoverd.KIND`, in structured mode. The body is its
     /// `data`.

@@ -17,16 +17,13 @@ use model::{Audience, NoticeKind};
 #[serde(deny_unknown_fields)]
 pub struct Templates {
     /// For the people who operate the service.
-    #[serde(default)]
     pub internal: Option<AudienceTemplates>,
     /// For the people who are responsible for the service.
-    #[serde(default)]
     pub executives: Option<AudienceTemplates>,
     /// For the people who use the service.
-    #[serde(default)]
     pub customers: Option<AudienceTemplates>,
     /// For a public status page.
-    #[serde(default, rename = "status-page")]
+    #[serde(rename = "status-page")]
     pub status_page: Option<AudienceTemplates>,
 }
 
@@ -47,10 +44,8 @@ impl Templates {
 #[serde(deny_unknown_fields)]
 pub struct AudienceTemplates {
     /// Subject line.
-    #[serde(default)]
     pub subject: Option<String>,
     /// Text of the message.
-    #[serde(default)]
     pub body: Option<String>,
     /// Other templates for single kinds of notification, for example `[templates.customers.kinds.incident_closed]`.
     #[serde(default)]
@@ -62,9 +57,7 @@ pub struct AudienceTemplates {
 #[serde(deny_unknown_fields)]
 pub struct Template {
     /// Subject line (default: that of the audience).
-    #[serde(default)]
     pub subject: Option<String>,
     /// Text of the message (default: that of the audience).
-    #[serde(default)]
     pub body: Option<String>,
 }

@@ -39,13 +39,11 @@ pub struct PostgresDump {
     pub directory: PathBuf,
     /// How long the dumps that failoverd wrote there of this database are kept (default: forever). The newest three
     /// always stay, and so does the newest that has passed a drill.
-    #[serde(default)]
     pub keep: Option<HumanDuration>,
     /// Directory of `pg_dump` and `pg_restore` (default: `/usr/bin`).
     #[serde(default = "usr_bin")]
     pub bin_directory: PathBuf,
     /// PEM file of certificate authorities to trust instead of those of the system.
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
 }
 
@@ -125,6 +123,7 @@ pub struct PostgresRestorePointInTime {
 }
 
 /// `postgres.restore_point_in_time` with the keys that its released type lacks.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PostgresRecovery {
@@ -132,10 +131,8 @@ pub(crate) struct PostgresRecovery {
     pub(super) released: PostgresRestorePointInTime,
     /// URL of the live server, whose timeline the recovery follows (default: that of the `postgres.compare_live` or
     /// `postgres.restore_rows` step that reads the copy). Without one that answers, it follows the newest in the archive.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) live: Option<SecretText>,
     /// PEM file of certificate authorities to trust for `live`, instead of those of the system.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) ca_file: Option<PathBuf>,
 }
 
@@ -218,7 +215,7 @@ pub struct PostgresRestoreRows {
     /// Tables to copy from, in any order: `table` or `schema.table`. A partitioned table includes its partitions.
     pub tables: Vec<String>,
     /// SQL condition for the rows of each table: `tenant_id = 7` (default: all rows).
-    #[serde(default, rename = "where")]
+    #[serde(rename = "where")]
     pub condition: Option<String>,
     /// What happens to live rows: `missing` (default) leaves them, `overwrite` gives them the values of the copy, and
     /// `replace` also deletes those that the copy lacks. The last two need an `approval` step before them.
@@ -228,7 +225,6 @@ pub struct PostgresRestoreRows {
     #[serde(default = "usr_bin")]
     pub bin_directory: PathBuf,
     /// PEM file of certificate authorities to trust instead of those of the system.
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
 }
 
@@ -314,7 +310,6 @@ pub struct PostgresCompareLive {
     /// URL of the live database.
     pub live: SecretText,
     /// PEM file of certificate authorities to trust instead of those of the system.
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
 }
 

@@ -54,7 +54,7 @@ struct Record {
     /// Our newest value, and the one before. We may be interrupted between the record and the line.
     ours: Vec<String>,
     /// The digest of the owner's lines in the other files. Earlier releases have not recorded it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     hidden: Option<String>,
 }
 

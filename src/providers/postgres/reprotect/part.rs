@@ -31,10 +31,8 @@ pub struct PostgresPart {
     /// `{ file = "…" }`.
     pub url: SecretText,
     /// URL of `failoverd agent` on the server's machine: `https://host:7947`. Needs `[vantage_tls]`.
-    #[serde(default)]
     pub agent: Option<String>,
     /// PEM file of certificate authorities to trust instead of those of the system. It must cover all regions.
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
 }
 

@@ -32,7 +32,6 @@ pub struct PostgresCatchUp {
     /// URL of the primary.
     pub source: SecretText,
     /// PEM file of certificate authorities to trust instead of those of the system.
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
 }
 
@@ -81,14 +80,12 @@ pub struct PostgresRejoin {
     /// Region of the primary, as in `postgres.peers` of the agent's configuration.
     pub peer: String,
     /// Agent on the machine of the server that becomes a standby.
-    #[serde(default)]
     pub agent: Option<AgentAddress>,
     /// Whether to continue if stranded writes cannot be saved, and to replace the data of another cluster (default:
     /// false).
     #[serde(default)]
     pub discard: bool,
     /// PEM file of certificate authorities to trust instead of those of the system.
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
 }
 

@@ -109,7 +109,7 @@ pub struct RedisRejoin {
     pub master: SecretText,
     /// Directory for stranded writes, on the daemon's machine (default: the path of the daemon's state with
     /// `.stranded` added). failoverd never deletes what it has saved.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub save_to: Option<PathBuf>,
     /// Whether to continue if stranded writes cannot be saved (default: false). They are then lost.
     #[serde(default)]

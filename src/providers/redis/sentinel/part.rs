@@ -28,7 +28,6 @@ pub struct SentinelPart {
     sentinels: Vec<SecretText>,
     /// Directory for stranded writes, on the daemon's machine (default: the path of the daemon's state with
     /// `.stranded` added).
-    #[serde(default)]
     save_to: Option<PathBuf>,
 }
 

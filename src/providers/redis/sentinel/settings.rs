@@ -60,7 +60,7 @@ pub struct SentinelPromote {
     /// URLs of sentinels that outlive the other region. One that responds is enough.
     pub sentinels: Vec<SecretText>,
     /// Name of the promoted service, for the guard "one promotion per service and epoch" (default: `sentinel`).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub service: Option<String>,
 }
 
@@ -182,7 +182,7 @@ pub struct SentinelRejoin {
     pub sentinels: Vec<SecretText>,
     /// Directory for stranded writes, on the daemon's machine (default: the path of the daemon's state with
     /// `.stranded` added). failoverd never deletes what it has saved.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub save_to: Option<PathBuf>,
     /// Whether to continue if stranded writes cannot be saved (default: false). They are then lost.
     #[serde(default)]

@@ -102,7 +102,7 @@ struct Takeover {
     /// The size that the step set.
     count: i32,
     /// The region's load in percent of its normal one, while it carries a part of a drained region's.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     load_percent: Option<u32>,
 }
 

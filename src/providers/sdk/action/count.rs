@@ -52,17 +52,14 @@ pub struct Like {
     /// The region. For Kubernetes: its context in the kubeconfig.
     pub like: String,
     /// Share of that capacity, rounded up (default 100).
-    #[serde(default)]
     pub percent: Option<u32>,
     /// Name there, if it differs: the group, `cluster/service`, or `namespace/name`.
-    #[serde(default)]
     pub name: Option<String>,
     /// Lower limit. It is also used if nothing was ever measured; without it, the step then fails.
-    #[serde(default)]
     pub at_least: Option<u32>,
     /// For Kubernetes: path of that region's kubeconfig, if it differs. `like = ""` then means its current context.
     /// `""` is the default kubeconfig, or the pod's service account.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub kubeconfig: Option<PathBuf>,
     /// Whether the two regions take over from each other in turn (default: false). The other region is then also read
     /// when the step starts, and its size counts as this region's from then on, without `percent`.

@@ -14,12 +14,11 @@ use crate::sdk::failure::Failure;
 use model::Outputs;
 
 /// What was found when a saved copy was checked.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Proof {
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) bytes: Option<u64>,
     /// The daemon's host, for a copy on its disk. Another daemon may be the one that reports it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) host: Option<String>,
 }
 

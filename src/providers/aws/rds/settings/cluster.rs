@@ -40,11 +40,9 @@ pub struct RdsPromoteCluster {
     /// DB cluster identifier.
     pub cluster: String,
     /// Identifier of the global database that the cluster leaves.
-    #[serde(default)]
     pub global_cluster: Option<String>,
     /// Name of the promoted service, for the guard "one promotion per service and epoch" (default: the value of
     /// `global_cluster`, else of `cluster`).
-    #[serde(default)]
     pub service: Option<String>,
 }
 
@@ -126,30 +124,24 @@ pub struct RdsRestoreCluster {
     /// DB cluster identifier of the new cluster.
     pub cluster: String,
     /// Name or ARN of the cluster snapshot, or `newest`. Give either this or `restore_time`.
-    #[serde(default)]
     pub snapshot: Option<String>,
     /// Point in time in RFC 3339 format, or `latest`.
-    #[serde(default)]
     pub restore_time: Option<String>,
     /// DB cluster identifier of the source, for `restore_time` and for `snapshot = "newest"`.
-    #[serde(default)]
     pub source: Option<String>,
     /// Maximum age of the backup. An older one is refused, because it would lose more data.
-    #[serde(default)]
     pub max_age: Option<HumanDuration>,
     /// DB instance class of the writer, such as `db.r6g.large` or `db.serverless`.
     pub class: String,
     /// Minimum and maximum Aurora capacity units, such as `[0.5, 16]`. Required with `db.serverless`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub capacity: Option<[f64; 2]>,
     /// VPC security groups (default: those of the source, within its subnet group).
     #[serde(default)]
     pub security_groups: Vec<String>,
     /// DB subnet group (default: that of the source if it exists in this region, else that of the default VPC).
-    #[serde(default)]
     pub subnet_group: Option<String>,
     /// DB cluster parameter group (default: that of the source).
-    #[serde(default)]
     pub parameter_group: Option<String>,
     /// Tags, in addition to those of failoverd.
     #[serde(default)]

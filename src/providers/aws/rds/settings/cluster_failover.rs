@@ -34,11 +34,9 @@ pub struct RdsFailoverCluster {
     pub cluster: String,
     /// DB instance identifier of the new writer (default: RDS chooses). For a Multi-AZ cluster of MySQL, RDS always
     /// chooses.
-    #[serde(default)]
     pub instance: Option<String>,
     /// Name of the promoted service, for the guard "one promotion per service and epoch" (default: the value of
     /// `cluster`).
-    #[serde(default)]
     pub service: Option<String>,
 }
 
@@ -131,7 +129,6 @@ pub struct RdsFailoverGlobalCluster {
     pub allow_data_loss: bool,
     /// Name of the promoted service, for the guard "one promotion per service and epoch" (default: the value of
     /// `global_cluster`).
-    #[serde(default)]
     pub service: Option<String>,
 }
 
@@ -218,7 +215,6 @@ pub struct RdsSwitchoverGlobalCluster {
     pub cluster: String,
     /// Name of the promoted service, for the guard "one promotion per service and epoch" (default: the value of
     /// `global_cluster`).
-    #[serde(default)]
     pub service: Option<String>,
 }
 

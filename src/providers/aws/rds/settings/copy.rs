@@ -59,7 +59,7 @@ pub(crate) struct RdsSite {
     /// DB instance identifier.
     pub(crate) instance: String,
     /// DB parameter group of a copy in this region (default: the engine's, which loads no scheduler).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) parameter_group: Option<String>,
 }
 
@@ -93,6 +93,7 @@ fn check_sites(sites: &[RdsSite], at: &Path, report: &mut Report<'_>) {
 ///
 /// Not guaranteed: that a backup in another AWS account is found, or that the primary's present login works in the copy.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_RestoreDBInstanceToPointInTime.html>
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RdsRestoreCopy {
@@ -103,13 +104,10 @@ pub(crate) struct RdsRestoreCopy {
     /// URL of the primary. The copy is asked with the same login.
     pub(crate) url: SecretText,
     /// Name of the database (default: that of `url`).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) database: Option<String>,
     /// PEM file of the certificate authorities for `url`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) ca_file: Option<PathBuf>,
     /// Query that the copy must answer with true, or with a number above zero (default: it must have a table).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) check: Option<String>,
 }
 

@@ -48,6 +48,7 @@ pub struct RdsFence {
 }
 
 /// `rds.fence` with the keys that its released type lacks.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RdsFenceWithLogin {
@@ -55,10 +56,8 @@ pub(crate) struct RdsFenceWithLogin {
     pub(crate) released: RdsFence,
     /// For PostgreSQL: URL of the instance. The step then ends the open connections by SQL, which saves the reboot. It
     /// still reboots if the login fails, if it may not end every session, or if new connections get through.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) url: Option<SecretText>,
     /// PEM file of certificate authorities to trust for `url`, instead of those of the system.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) ca_file: Option<PathBuf>,
 }
 

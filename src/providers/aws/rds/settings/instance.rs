@@ -158,19 +158,15 @@ pub struct RdsCreateReadReplica {
     /// DB instance identifier of the source. If the source is in another region, its ARN.
     pub source: String,
     /// DB instance class (default: that of the source).
-    #[serde(default)]
     pub class: Option<String>,
     /// DB subnet group (default: that of the source, or in another region that of the default VPC).
-    #[serde(default)]
     pub subnet_group: Option<String>,
     /// VPC security groups (default: the default group of the VPC).
     #[serde(default)]
     pub security_groups: Vec<String>,
     /// Whether the replica gets its own standby in another zone (default: false).
-    #[serde(default)]
     pub multi_az: Option<bool>,
     /// KMS key in the region of the replica. For an encrypted source in another region.
-    #[serde(default)]
     pub kms_key: Option<String>,
     /// Tags of the replica, in addition to those of failoverd.
     #[serde(default)]

@@ -40,11 +40,9 @@ pub struct RdsPromoteReadReplica {
     /// So is an instance that `rds.fence` has fenced, unless you write `fenced or PRIMARY`. Its fence is then lifted,
     /// with the permissions of `rds.fence`. `PRIMARY or REGION:IDENTIFIER` also accepts a replica that still follows
     /// that former primary, although readiness does not.
-    #[serde(default)]
     pub replica_of: Option<String>,
     /// Name of the promoted service, for the guard "one promotion per service and epoch" (default: the value of
     /// `instance`).
-    #[serde(default)]
     pub service: Option<String>,
     /// Whether to promote a replica whose replication is `stopped` or `terminated` (default: false). For a plan that
     /// stops the replication itself.
@@ -149,11 +147,9 @@ pub struct RdsSwitchoverReadReplica {
     /// DB instance identifier of the replica.
     pub instance: String,
     /// DB instance identifier or ARN of the primary. A replica of another instance is refused.
-    #[serde(default)]
     pub replica_of: Option<String>,
     /// Name of the promoted service, for the guard "one promotion per service and epoch" (default: the value of
     /// `instance`).
-    #[serde(default)]
     pub service: Option<String>,
 }
 

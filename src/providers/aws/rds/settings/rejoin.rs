@@ -89,19 +89,15 @@ pub struct RdsRejoin {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub delete_retired: bool,
     /// DB instance class of the replica (default: that of the instance that it replaces).
-    #[serde(default)]
     pub class: Option<String>,
     /// DB subnet group (default: as for the instance that it replaces). Required if the instance no longer exists.
-    #[serde(default)]
     pub subnet_group: Option<String>,
     /// VPC security groups (default: those that the instance had before its fence).
     #[serde(default)]
     pub security_groups: Vec<String>,
     /// Whether the replica is Multi-AZ (default: as the instance that it replaces).
-    #[serde(default)]
     pub multi_az: Option<bool>,
     /// KMS key in the region of the replica (default: as for the instance that it replaces).
-    #[serde(default)]
     pub kms_key: Option<String>,
     /// Further tags of the replica.
     #[serde(default)]

@@ -26,22 +26,17 @@ use model::{EffectKind, HumanDuration, Touch, UNRESOLVED, parse_time};
 #[serde(deny_unknown_fields)]
 pub struct RdsRestored {
     /// The class (default: that of the backed-up instance): `db.r6g.xlarge`.
-    #[serde(default)]
     pub class: Option<String>,
     /// The DB subnet group (default: that of the source).
-    #[serde(default)]
     pub subnet_group: Option<String>,
     /// The VPC security groups (default: those of the source, within its subnet group).
     #[serde(default)]
     pub security_groups: Vec<String>,
     /// The DB parameter group (default: that of the source).
-    #[serde(default)]
     pub parameter_group: Option<String>,
     /// A standby in another zone (default: as the source).
-    #[serde(default)]
     pub multi_az: Option<bool>,
     /// Against deletion by mistake (default: as AWS has it, without).
-    #[serde(default)]
     pub deletion_protection: Option<bool>,
     /// The tags, beside those of failoverd.
     #[serde(default)]
@@ -68,11 +63,9 @@ pub struct RdsRestoreSnapshot {
     pub snapshot: String,
     /// DB instance identifier whose snapshots are searched, for `snapshot = "newest"`. The instance itself may be
     /// deleted.
-    #[serde(default)]
     pub source: Option<String>,
     /// Maximum age of the data in the snapshot, however recently it was copied. An older one is refused, because it
     /// would lose more data.
-    #[serde(default)]
     pub max_age: Option<HumanDuration>,
     /// Settings of the new instance: `class`, `subnet_group`, `security_groups`, `parameter_group`, `multi_az`,
     /// `deletion_protection` and `tags`. Subnet group, security groups, parameter group and `multi_az` default to those of
@@ -180,17 +173,14 @@ pub struct RdsRestorePointInTime {
     /// DB instance identifier of the new instance.
     pub instance: String,
     /// DB instance identifier of the instance to restore. Give either this or `automated_backup`.
-    #[serde(default)]
     pub source: Option<String>,
     /// ARN of the automated backups to restore: backups replicated into this region, or retained after their instance
     /// was deleted. Give either this or `source`.
-    #[serde(default)]
     pub automated_backup: Option<String>,
     /// Point in time in RFC 3339 format (`2026-11-01T03:30:00Z`), or `latest`.
     pub restore_time: String,
     /// Maximum age of the latest restorable time, for `restore_time = "latest"`. An older one is refused, because it
     /// would lose more data.
-    #[serde(default)]
     pub max_age: Option<HumanDuration>,
     /// Settings of the new instance: `class`, `subnet_group`, `security_groups`, `parameter_group`, `multi_az`,
     /// `deletion_protection` and `tags`. Subnet group, security groups, parameter group and `multi_az` default to those of

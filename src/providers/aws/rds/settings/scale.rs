@@ -35,10 +35,8 @@ pub struct RdsScaleCluster {
     #[serde(default)]
     pub instances: Vec<String>,
     /// DB instance class of `instances`, such as `db.r6g.2xlarge` or `db.serverless`.
-    #[serde(default)]
     pub class: Option<String>,
     /// Minimum and maximum Aurora capacity units of the serverless instances, such as `[16, 64]` (default: unchanged).
-    #[serde(default)]
     pub capacity: Option<[f64; 2]>,
     /// Whether to lower `capacity` if the cluster has more (default: false).
     #[serde(default)]

@@ -32,7 +32,6 @@ pub struct RdsSnapshot {
     pub instance: String,
     /// How long the snapshots that steps of this name took of the instance are kept (default: forever). The newest three
     /// always stay.
-    #[serde(default)]
     pub keep: Option<HumanDuration>,
 }
 

@@ -25,21 +25,17 @@ pub struct AgentSettings {
     /// Directory of `pg_ctl`, `pg_rewind` and the other programs.
     pub bin_directory: PathBuf,
     /// Directory of `postgresql.conf`, if it is not the data directory.
-    #[serde(default)]
     pub config_directory: Option<PathBuf>,
     /// URL of the server in each other region, as a superuser. The local server replicates from these.
     pub peers: BTreeMap<String, SecretText>,
     /// Directory for copies that hold stranded writes (default: the data directory with `.failoverd-stranded` added).
-    #[serde(default)]
     pub save_to: Option<PathBuf>,
     /// Program that starts the server, and its arguments (default: its systemd unit, or else `pg_ctl start`).
     #[serde(default)]
     pub start: Vec<String>,
     /// Maximum time that a primary takes writes after it has lost the daemon and a standby (default: unlimited).
-    #[serde(default)]
     pub self_fence_after: Option<HumanDuration>,
     /// Value that `synchronous_standby_names` gets on a primary once a standby streams from it again.
-    #[serde(default)]
     pub synchronous_standby_names: Option<String>,
 }
 

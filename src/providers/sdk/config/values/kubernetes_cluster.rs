@@ -8,10 +8,8 @@ use serde::{Deserialize, Serialize};
 #[serde(deny_unknown_fields)]
 pub struct KubernetesCluster {
     /// Path of the kubeconfig (default: `$KUBECONFIG`, then `~/.kube/config`, then the in-cluster service account).
-    #[serde(default)]
     pub kubeconfig: Option<std::path::PathBuf>,
     /// Context of the kubeconfig (default: the current context).
-    #[serde(default)]
     pub context: Option<String>,
 }
 

@@ -9,18 +9,13 @@ use serde::{Deserialize, Serialize};
 pub struct Limits {
     /// Amazon Route 53 (default 4). AWS allows an account 10 requests a second, which its deployments share. It counts the
     /// changed records apart, and allows 100 a second.
-    #[serde(default)]
     pub route53: Option<u32>,
     /// Amazon RDS, in each account and region (default 10).
-    #[serde(default)]
     pub rds: Option<u32>,
     /// Amazon SNS, in each account and region (default 10).
-    #[serde(default)]
     pub sns: Option<u32>,
     /// Each Kubernetes cluster (default 20).
-    #[serde(default)]
     pub kubernetes: Option<u32>,
     /// Each other AWS service, in each account and region (default 10).
-    #[serde(default)]
     pub aws: Option<u32>,
 }

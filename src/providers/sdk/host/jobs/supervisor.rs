@@ -48,7 +48,7 @@ pub(crate) struct Request {
     pub(crate) output_limit: u64,
     pub(crate) time_limit: Duration,
     /// A path whose disk the job must not fill, because the journal may be on it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) guarded_disk: Option<PathBuf>,
 }
 
