@@ -1,6 +1,5 @@
 //! Parses a sweep into configuration variants: `fall=2..6,interval=1s..10s,confirm_for=10s|30s`.
 
-use std::fmt;
 
 use super::BacktestError;
 use crate::config::raw::{File, Probe};
@@ -23,21 +22,14 @@ const DURATION_STEPS_MS: [u64; 27] = [
 const KEYS: [&str; 7] = ["interval", "fast_interval", "timeout", "fall", "rise", "max_age", "confirm_for"];
 
 /// One value of a parameter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 pub enum Value {
     /// A count, for `fall` and `rise`.
+    #[display("{_0}")]
     Count(u32),
     /// A duration, for all other parameters.
+    #[display("{}", _0.literal())]
     Time(HumanDuration),
-}
-
-impl fmt::Display for Value {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Count(count) => write!(f, "{count}"),
-            Self::Time(time) => f.write_str(&time.literal()),
-        }
-    }
 }
 
 /// A parameter and the values to try.

@@ -1,6 +1,5 @@
 //! Operator identities and access roles.
 
-use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -9,9 +8,10 @@ use serde::{Deserialize, Serialize};
 pub use crate::compat::paths::access::*;
 
 /// An access role. Each role includes the permissions of the roles before it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema, strum::Display)]
 #[serde(rename_all = "lowercase")]
 #[schemars(rename = "AccessRole")]
+#[strum(serialize_all = "lowercase")]
 pub enum Role {
     /// May read the daemon's state.
     Viewer,
@@ -35,16 +35,6 @@ impl Role {
     /// Returns true if this is the most privileged role.
     pub fn is_highest(&self) -> bool {
         *self == Self::Approver
-    }
-}
-
-impl fmt::Display for Role {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Viewer => "viewer",
-            Self::Operator => "operator",
-            Self::Approver => "approver",
-        })
     }
 }
 

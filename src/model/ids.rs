@@ -207,8 +207,9 @@ impl PlanHash {
 }
 
 /// The fencing token: granted once, durable and strictly increasing. 0 means that none has been granted.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema, derive_more::Display)]
 #[serde(transparent)]
+#[display("{_0}")]
 pub struct Epoch(pub u64);
 
 impl Epoch {
@@ -218,22 +219,11 @@ impl Epoch {
     }
 }
 
-impl fmt::Display for Epoch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
 /// A leadership term: the store revision at which a member acquired the lease. Strictly increasing within one store.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema, derive_more::Display)]
 #[serde(transparent)]
+#[display("{_0}")]
 pub struct Term(pub u64);
-
-impl fmt::Display for Term {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
 
 /// Identifies one call of an action phase. Unique within one incarnation of the daemon. An outcome for an unknown call
 /// is late and is dropped.

@@ -1,6 +1,5 @@
 //! A daemon's role in a cluster, and the reasons for stepping down.
 
-use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
@@ -31,29 +30,23 @@ pub enum Membership {
 }
 
 /// The reason that a member stepped down.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(rename_all = "snake_case")]
 pub enum StepDownReason {
     /// An operator requested the handover.
+    #[display("it was handed over")]
     ByHand,
     /// The member ran standalone, and the cluster is available again.
+    #[display("the cluster is back")]
     Rejoins,
     /// None of the member's own probes is conclusive any more.
+    #[display("all of its probes are unknown, and another member may see more")]
     Blind,
     /// The member is no longer allowed or able to write.
+    #[display("{why}")]
     Lost {
         /// The reason for losing leadership.
         why: String,
     },
 }
 
-impl fmt::Display for StepDownReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::ByHand => f.write_str("it was handed over"),
-            Self::Rejoins => f.write_str("the cluster is back"),
-            Self::Blind => f.write_str("all of its probes are unknown, and another member may see more"),
-            Self::Lost { why: reason } => f.write_str(reason),
-        }
-    }
-}

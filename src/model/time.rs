@@ -36,7 +36,8 @@ impl std::ops::Add<Duration> for MonoTime {
 }
 
 /// A point on the wall clock: milliseconds since 1970-01-01T00:00:00Z. Written as RFC 3339.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{}", self.timestamp().strftime("%Y-%m-%dT%H:%M:%S%.3fZ"))]
 pub struct WallTime(pub i64);
 
 impl WallTime {
@@ -69,12 +70,6 @@ impl std::ops::Add<Duration> for WallTime {
     type Output = Self;
     fn add(self, by: Duration) -> Self {
         Self(self.0.saturating_add(i64::try_from(by.as_millis()).unwrap_or(i64::MAX)))
-    }
-}
-
-impl fmt::Display for WallTime {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.timestamp().strftime("%Y-%m-%dT%H:%M:%S%.3fZ"))
     }
 }
 

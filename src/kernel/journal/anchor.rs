@@ -1,7 +1,6 @@
 //! Journal anchors: a record's sequence number and checksum, stored out of reach of anyone who can change the journal.
 //! A journal that was later truncated or rewritten does not match them.
 
-use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
@@ -9,18 +8,13 @@ use serde::{Deserialize, Serialize};
 use crate::model::{Importance, Notice, NoticeKind, RouteName, WallTime};
 
 /// A journal anchor, written as `RECORD:CHECKSUM`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, derive_more::Display)]
+#[display("{}:{}", self.record, self.checksum)]
 pub struct Anchor {
     /// The record's number.
     pub record: u64,
     /// Its checksum, 64 hexadecimal digits.
     pub checksum: String,
-}
-
-impl fmt::Display for Anchor {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.record, self.checksum)
-    }
 }
 
 impl FromStr for Anchor {

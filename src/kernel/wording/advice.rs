@@ -244,17 +244,11 @@ impl fmt::Display for CommandLine<'_> {
 }
 
 /// Where the failover of an open incident stands.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Display)]
 pub(crate) enum NextStep<'a> {
+    #[display("The failover is {decision}{advice}")]
     Waits { decision: Cow<'a, PolicyDecision>, advice: Advice },
+    #[display("The mode is alert-only")]
     AlertOnly,
 }
 
-impl fmt::Display for NextStep<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Waits { decision, advice } => write!(f, "The failover is {decision}{advice}"),
-            Self::AlertOnly => f.write_str("The mode is alert-only"),
-        }
-    }
-}

@@ -76,96 +76,74 @@ fn round_to_seconds(duration: Duration) -> HumanDuration {
 }
 
 /// The writes that a failover would lose.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Display)]
 pub(crate) enum ExpectedLoss {
+    #[display("loses {loss} of writes{}", optional(", where the RPO is ", *rpo, ""))]
     Predicted {
         loss: PredictedLoss,
         rpo: Option<HumanDuration>,
     },
     /// The replication is measured, but gives no result now.
+    #[display("loses an unknown amount of writes")]
     Unknown,
     /// The plan promotes a database whose replication is not measured.
+    #[display("data loss unknown (not measured)")]
     NotMeasured,
+    #[display("promotes no database")]
     NoPromotion,
 }
 
-impl fmt::Display for ExpectedLoss {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Predicted { loss, rpo } => {
-                write!(f, "loses {loss} of writes{}", optional(", where the RPO is ", *rpo, ""))
-            }
-            Self::Unknown => f.write_str("loses an unknown amount of writes"),
-            Self::NotMeasured => f.write_str("data loss unknown (not measured)"),
-            Self::NoPromotion => f.write_str("promotes no database"),
-        }
-    }
-}
-
 /// An item in the list of what a plan changes.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, derive_more::Display)]
 pub(crate) enum Change<'a> {
+    #[display("fence {target}")]
     Fence {
         target: &'a str,
     },
+    #[display("promote {target}")]
     Promote {
         target: &'a str,
     },
+    #[display("start {target}")]
     Start {
         target: &'a str,
     },
+    #[display("stop {target}")]
     Stop {
         target: &'a str,
     },
+    #[display("scale {target}")]
     Scale {
         target: &'a str,
     },
+    #[display("move traffic ({target})")]
     Route {
         target: &'a str,
     },
+    #[display("{step} ({target})")]
     Call {
         step: &'a StepName,
         target: &'a str,
     },
     /// A point of no return that changes nothing itself.
+    #[display("step {_0}")]
     Step(&'a StepName),
     /// The rest of a long list. `plan` is the name that `failoverd plan` takes.
+    #[display("{count} more, which `failoverd plan {plan}` lists")]
     Omitted {
         count: usize,
         plan: &'a str,
     },
 }
 
-impl fmt::Display for Change<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Fence { target } => write!(f, "fence {target}"),
-            Self::Promote { target } => write!(f, "promote {target}"),
-            Self::Start { target } => write!(f, "start {target}"),
-            Self::Stop { target } => write!(f, "stop {target}"),
-            Self::Scale { target } => write!(f, "scale {target}"),
-            Self::Route { target } => write!(f, "move traffic ({target})"),
-            Self::Call { step, target } => write!(f, "{step} ({target})"),
-            Self::Step(step) => write!(f, "step {step}"),
-            Self::Omitted { count, plan } => write!(f, "{count} more, which `failoverd plan {plan}` lists"),
-        }
-    }
-}
-
 /// Fewer approvals than are required. The sentence goes on with what the others have to do.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Display)]
+#[display("{given} of {} approvals ({by}): {}", given + missing, format_missing_approvers(*missing))]
 pub(crate) struct PartialApproval {
     /// Those who have approved: `ann`, `ann and bob`.
     pub(crate) by: String,
     pub(crate) given: usize,
     pub(crate) missing: usize,
-}
-
-impl fmt::Display for PartialApproval {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { by, given, missing } = self;
-        write!(f, "{given} of {} approvals ({by}): {}", given + missing, format_missing_approvers(*missing))
-    }
 }
 
 pub(super) fn format_missing_approvers(missing: usize) -> String {

@@ -7,17 +7,27 @@ use crate::model::time::format_span;
 use crate::model::{Cause, FailureDomain, Inconclusive, ProbeName};
 
 /// Why a standby's position says nothing about the writes that it lacks. Each sentence calls the standby "it".
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
 pub(crate) enum HistoryMismatch {
+    #[display("it is empty: its primary came back without its data, and it replicated that")]
     Emptied,
+    #[display("it has writes that {primary} has lost, and lacks those that took their numbers")]
     PrimaryLostWrites { primary: ProbeName },
+    #[display("its log has the replication ID {of_standby}, and that of {primary} has {of_primary}")]
     OtherReplicationId { primary: ProbeName, of_standby: String, of_primary: String },
+    #[display("it and {primary} each have a timeline {timeline} of their own; rebuild it from {primary}")]
     SeparateTimelines { primary: ProbeName, timeline: String },
+    #[display("it has replayed more than {primary} had written, so it has diverged; rebuild it from {primary}")]
     AheadOfPrimary { primary: ProbeName },
+    #[display("it has not been a standby of the active region since it was last a primary")]
     FormerPrimary,
+    #[display("it has not been made a standby of the active region since the last move")]
     FollowsFormerPrimary,
+    #[display("its primary has been replaced")]
     PrimaryReplaced,
+    #[display("it was restored from a dump")]
     RestoredFromDump,
+    #[display("it is not a replica, and it is not known since when; make it a replica of the other server")]
     DetachedAtUnknownTime,
 }
 
@@ -37,54 +47,13 @@ impl fmt::Display for MissingWrites {
     }
 }
 
-impl fmt::Display for HistoryMismatch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Emptied => f.write_str("it is empty: its primary came back without its data, and it replicated that"),
-            Self::PrimaryLostWrites { primary } => {
-                write!(f, "it has writes that {primary} has lost, and lacks those that took their numbers")
-            }
-            Self::OtherReplicationId { primary, of_standby, of_primary } => {
-                write!(f, "its log has the replication ID {of_standby}, and that of {primary} has {of_primary}")
-            }
-            Self::SeparateTimelines { primary, timeline } => {
-                write!(f, "it and {primary} each have a timeline {timeline} of their own; rebuild it from {primary}")
-            }
-            Self::AheadOfPrimary { primary } => write!(
-                f,
-                "it has replayed more than {primary} had written, so it has diverged; rebuild it from {primary}"
-            ),
-            Self::FormerPrimary => {
-                f.write_str("it has not been a standby of the active region since it was last a primary")
-            }
-            Self::FollowsFormerPrimary => {
-                f.write_str("it has not been made a standby of the active region since the last move")
-            }
-            Self::PrimaryReplaced => f.write_str("its primary has been replaced"),
-            Self::RestoredFromDump => f.write_str("it was restored from a dump"),
-            Self::DetachedAtUnknownTime => f.write_str(
-                "it is not a replica, and it is not known since when; make it a replica of the other server",
-            ),
-        }
-    }
-}
-
 /// Why there is no quorum for an outage, so that an approval has to replace it.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, derive_more::Display)]
 pub(crate) enum MissingQuorum<'a> {
+    #[display("witnesses do not answer")]
     WitnessesSilent,
+    #[display("{} in {domain} does not answer, and may have gone down with it", join(witnesses, " and "))]
     DomainFailed { domain: &'a FailureDomain, witnesses: &'a [&'a str] },
-}
-
-impl fmt::Display for MissingQuorum<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::WitnessesSilent => f.write_str("witnesses do not answer"),
-            Self::DomainFailed { domain, witnesses } => {
-                write!(f, "{} in {domain} does not answer, and may have gone down with it", join(witnesses, " and "))
-            }
-        }
-    }
 }
 
 /// Why a probe has no verdict. `cause` is that of the last local check, which the operator may be able to remove.
@@ -116,19 +85,13 @@ impl fmt::Display for NoVerdict<'_> {
 }
 
 /// Why a window probe cannot use one of the probes that it reads.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, derive_more::Display)]
 pub(crate) enum UnusableSource<'a> {
+    #[display("{_0} has not been checked yet")]
     NotChecked(&'a ProbeName),
+    #[display("{_0} is unknown")]
     Unknown(&'a ProbeName),
+    #[display("{_0} has no recent check")]
     Stale(&'a ProbeName),
 }
 
-impl fmt::Display for UnusableSource<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NotChecked(probe) => write!(f, "{probe} has not been checked yet"),
-            Self::Unknown(probe) => write!(f, "{probe} is unknown"),
-            Self::Stale(probe) => write!(f, "{probe} has no recent check"),
-        }
-    }
-}

@@ -91,48 +91,33 @@ impl fmt::Display for DrillMiss {
 }
 
 /// What aborts a drill. `label` names a service or a user's scenario.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, derive_more::Display)]
 pub(crate) enum DrillInterruption<'a> {
+    #[display("{_0}, which stops the drill")]
     Alarm(&'a Condition),
+    #[display("incident {incident} of {label} opened")]
     IncidentOpened { incident: &'a IncidentId, label: &'a str },
+    #[display("incident {_0} was declared")]
     IncidentDeclared(&'a IncidentId),
+    #[display("a run of {label} starts")]
     RunStarts { label: &'a str },
 }
 
-impl fmt::Display for DrillInterruption<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Alarm(alarm) => write!(f, "{alarm}, which stops the drill"),
-            Self::IncidentOpened { incident, label } => write!(f, "incident {incident} of {label} opened"),
-            Self::IncidentDeclared(incident) => write!(f, "incident {incident} was declared"),
-            Self::RunStarts { label } => write!(f, "a run of {label} starts"),
-        }
-    }
-}
-
 /// Why a drill that has run to its end has failed.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Display)]
 pub(crate) enum DrillFailure<'a> {
     /// `error` is the reason that the journal has for the step.
+    #[display("step {step} failed, and the plan continues without it: {error}")]
     OptionalStepFailed {
         step: &'a StepName,
         error: &'a str,
     },
+    #[display("it took {took}, and the RTO is {rto}")]
     TooSlow {
         took: HumanDuration,
         rto: HumanDuration,
     },
+    #[display("the expected outcome is not met: {_0}")]
     OutcomeNotMet(&'a Condition),
 }
 
-impl fmt::Display for DrillFailure<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::OptionalStepFailed { step, error } => {
-                write!(f, "step {step} failed, and the plan continues without it: {error}")
-            }
-            Self::TooSlow { took, rto } => write!(f, "it took {took}, and the RTO is {rto}"),
-            Self::OutcomeNotMet(condition) => write!(f, "the expected outcome is not met: {condition}"),
-        }
-    }
-}

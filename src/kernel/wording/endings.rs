@@ -128,60 +128,41 @@ impl fmt::Display for AbortReason<'_> {
 }
 
 /// Why the check before a run's first change has failed.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Display)]
 pub(crate) enum PrecheckFailure {
+    #[display("the primary answered the precheck")]
     PrimaryAnswered,
+    #[display("the precheck could not confirm that the primary is down")]
     Unconfirmed,
+    #[display("{_0}")]
     ReplicaVeto(Hold),
+    #[display("the clock jumped or the loop stalled before the first change")]
     Tilt,
+    #[display("{SCENARIO_REMOVED}")]
     ScenarioRemoved,
 }
 
-impl fmt::Display for PrecheckFailure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::PrimaryAnswered => f.write_str("the primary answered the precheck"),
-            Self::Unconfirmed => f.write_str("the precheck could not confirm that the primary is down"),
-            Self::ReplicaVeto(hold) => hold.fmt(f),
-            Self::Tilt => f.write_str("the clock jumped or the loop stalled before the first change"),
-            Self::ScenarioRemoved => f.write_str(SCENARIO_REMOVED),
-        }
-    }
-}
-
 /// Why an incident is closed.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Display)]
 pub(crate) enum Closure<'a> {
+    #[display("the condition is no longer met: {_0}")]
     ConditionOver(&'a Condition),
+    #[display("{service} passes its checks again")]
     Recovered {
         service: &'a ServiceName,
     },
+    #[display("{service} runs in {to} now")]
     Moved {
         service: &'a ServiceName,
         to: RegionName,
     },
     /// The service had recovered, and is down again.
+    #[display("the service was brought back, and what is down now is a new outage")]
     NewOutage,
     /// These probes have gone down since its failover was refused.
+    #[display("its failover was refused for another fault, and {} went down after that", format_names(_0))]
     NewFaults(&'a [ProbeName]),
+    #[display("{SCENARIO_REMOVED}")]
     ScenarioRemoved,
 }
 
-impl fmt::Display for Closure<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::ConditionOver(condition) => write!(f, "the condition is no longer met: {condition}"),
-            Self::Recovered { service } => write!(f, "{service} passes its checks again"),
-            Self::Moved { service, to } => write!(f, "{service} runs in {to} now"),
-            Self::NewOutage => f.write_str("the service was brought back, and what is down now is a new outage"),
-            Self::NewFaults(faults) => {
-                write!(
-                    f,
-                    "its failover was refused for another fault, and {} went down after that",
-                    format_names(faults)
-                )
-            }
-            Self::ScenarioRemoved => f.write_str(SCENARIO_REMOVED),
-        }
-    }
-}

@@ -1,6 +1,5 @@
 //! Why a run does not start. Most of these facts are the details that a `Hold` stores as text.
 
-use std::fmt;
 
 use crate::model::{Hold, MaintenanceWindow, ProbeName, RegionName, RunId, ServiceName};
 
@@ -81,41 +80,27 @@ impl From<Veto<'_>> for Hold {
 }
 
 /// Why another service of a unit must not move.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, derive_more::Display)]
 pub(crate) enum MemberObstacle<'a> {
+    #[display("{_0}")]
     Unfit(&'a Unfitness),
+    #[display("its run {_0} is active")]
     RunActive(&'a RunId),
+    #[display("{_0}")]
     Maintenance(&'a MaintenanceWindow),
+    #[display("{by} has denied that")]
     Denied { by: &'a str },
 }
 
-impl fmt::Display for MemberObstacle<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unfit(unfitness) => unfitness.fmt(f),
-            Self::RunActive(run) => write!(f, "its run {run} is active"),
-            Self::Maintenance(window) => window.fmt(f),
-            Self::Denied { by } => write!(f, "{by} has denied that"),
-        }
-    }
-}
-
 /// Why the target of a move is not fit for another service of the unit.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, derive_more::Display)]
 pub(crate) enum Unfitness {
+    #[display("it cannot run in {_0}")]
     CannotRunIn(RegionName),
+    #[display("it already runs in {_0}")]
     RunsIn(RegionName),
+    #[display("{_0}")]
     Held(Hold),
-}
-
-impl fmt::Display for Unfitness {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::CannotRunIn(region) => write!(f, "it cannot run in {region}"),
-            Self::RunsIn(region) => write!(f, "it already runs in {region}"),
-            Self::Held(hold) => hold.fmt(f),
-        }
-    }
 }
 
 /// A third region has writes that the standby lacks.
@@ -134,43 +119,30 @@ impl From<WritesElsewhere<'_>> for Hold {
 }
 
 /// How far a service that others wait for has come, if it will recover without an operator.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Display)]
 pub(crate) enum DependencyProgress {
+    #[display("{_0} is in doubt")]
     InDoubt(ProbeName),
+    #[display("it is down")]
     Down,
+    #[display("it waits for an approval")]
     AwaitsApproval,
+    #[display("it waits for {_0}")]
     AwaitsService(ServiceName),
+    #[display("run {_0} is in progress")]
     Running(RunId),
 }
 
-impl fmt::Display for DependencyProgress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::InDoubt(probe) => write!(f, "{probe} is in doubt"),
-            Self::Down => f.write_str("it is down"),
-            Self::AwaitsApproval => f.write_str("it waits for an approval"),
-            Self::AwaitsService(service) => write!(f, "it waits for {service}"),
-            Self::Running(run) => write!(f, "run {run} is in progress"),
-        }
-    }
-}
-
 /// Why a service that others wait for needs an operator.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Display)]
 pub(crate) enum DependencyObstacle {
+    #[display("it does not fail over automatically (alert-only)")]
     AlertOnly,
+    #[display("{_0}")]
     Held(Hold),
+    #[display("run {_0} is stopped and needs you")]
     RunStopped(RunId),
+    #[display("run {_0} was aborted")]
     RunAborted(RunId),
 }
 
-impl fmt::Display for DependencyObstacle {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::AlertOnly => f.write_str("it does not fail over automatically (alert-only)"),
-            Self::Held(hold) => hold.fmt(f),
-            Self::RunStopped(run) => write!(f, "run {run} is stopped and needs you"),
-            Self::RunAborted(run) => write!(f, "run {run} was aborted"),
-        }
-    }
-}

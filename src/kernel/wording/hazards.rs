@@ -63,14 +63,9 @@ pub(crate) enum Hazard {
 }
 
 /// The probe of the old primary, if the scenario names one.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, derive_more::Display)]
+#[display("{}", _0.as_ref().map_or("the old primary", ProbeName::as_str))]
 pub(crate) struct Source(pub(crate) Option<ProbeName>);
-
-impl fmt::Display for Source {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.0.as_ref().map_or("the old primary", ProbeName::as_str))
-    }
-}
 
 /// A loss that is unknown, or larger than what was accepted.
 #[derive(Clone, Copy, Debug)]

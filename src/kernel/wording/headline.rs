@@ -6,7 +6,8 @@ use crate::model::text::escape_line;
 use crate::model::{ScenarioSettings, Severity};
 
 /// The service or the scenario that a notice is about, by the name that its user wrote.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, derive_more::Display)]
+#[display("{} {}", self.severity, self.name)]
 pub(crate) struct About<'a> {
     pub(crate) severity: &'a Severity,
     pub(crate) name: &'a str,
@@ -15,12 +16,6 @@ pub(crate) struct About<'a> {
 impl<'a> From<&'a ScenarioSettings> for About<'a> {
     fn from(scenario: &'a ScenarioSettings) -> Self {
         Self { severity: &scenario.severity, name: scenario.label() }
-    }
-}
-
-impl fmt::Display for About<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.severity, self.name)
     }
 }
 

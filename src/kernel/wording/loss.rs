@@ -7,52 +7,43 @@ use crate::model::response::saved_copy::SavedCopy;
 use crate::model::{Hold, ProbeName, RegionName, RunId};
 
 /// Why an old primary cannot be compared with the server that was promoted in its place.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, derive_more::Display)]
 pub(crate) enum Incomparable {
+    #[display("no `primary` is named for {new} in `replication`")]
     NoPrimaryNamed {
         new: ProbeName,
     },
+    #[display("{old} or {new} is no longer a probe")]
     ProbeRemoved {
         old: ProbeName,
         new: ProbeName,
     },
+    #[display("{_0} does not answer")]
     NoAnswer(ProbeName),
+    #[display("{old} and {new} belong to different clusters")]
     DifferentClusters {
         old: ProbeName,
         new: ProbeName,
     },
     /// The old primary is a replica whose log is not part of the new primary's.
+    #[display("{_0}")]
     OtherLineage(Hold),
+    #[display("{old} is a replica, and does not stream")]
     NotStreaming {
         old: ProbeName,
     },
+    #[display("{new} does not report where it was promoted: it has restarted since")]
     PromotionForgotten {
         new: ProbeName,
     },
+    #[display("{old} has gone backwards, and has taken writes since")]
     WrittenAfterSetback {
         old: ProbeName,
     },
+    #[display("{old} reports no position")]
     NoPosition {
         old: ProbeName,
     },
-}
-
-impl fmt::Display for Incomparable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoPrimaryNamed { new } => write!(f, "no `primary` is named for {new} in `replication`"),
-            Self::ProbeRemoved { old, new } => write!(f, "{old} or {new} is no longer a probe"),
-            Self::NoAnswer(probe) => write!(f, "{probe} does not answer"),
-            Self::DifferentClusters { old, new } => write!(f, "{old} and {new} belong to different clusters"),
-            Self::OtherLineage(hold) => hold.fmt(f),
-            Self::NotStreaming { old } => write!(f, "{old} is a replica, and does not stream"),
-            Self::PromotionForgotten { new } => {
-                write!(f, "{new} does not report where it was promoted: it has restarted since")
-            }
-            Self::WrittenAfterSetback { old } => write!(f, "{old} has gone backwards, and has taken writes since"),
-            Self::NoPosition { old } => write!(f, "{old} reports no position"),
-        }
-    }
 }
 
 /// What the steps of a reprotect found in the region that they overwrote.

@@ -101,8 +101,9 @@ impl fmt::Display for Procedure<'_> {
 }
 
 /// A plan that a declared service has generated.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 #[non_exhaustive]
+#[display("{}: {}", self.service, self.procedure)]
 pub struct Generated<'a> {
     pub service: &'a str,
     pub procedure: Procedure<'a>,
@@ -134,12 +135,6 @@ impl<'a> Generated<'a> {
             };
             has_plan(&sibling)
         })
-    }
-}
-
-impl fmt::Display for Generated<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.service, self.procedure)
     }
 }
 

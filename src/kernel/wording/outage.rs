@@ -1,6 +1,5 @@
 //! Notices about an outage, and about what keeps the daemon from judging or answering one.
 
-use std::fmt;
 use std::time::Duration;
 
 use super::advice::{Advice, NextStep};
@@ -270,24 +269,17 @@ impl OutageFact<'_> {
 }
 
 /// What an approver must know before the question.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Display)]
 pub(crate) enum Caution {
+    #[display(" No quorum: {_0}.")]
     NoQuorum(String),
+    #[display(" A move may not help: {_0}.")]
     MayNotHelp(UnprovenBenefit),
+    #[display(" An approval overrules: {_0}.")]
     Overrules(Hold),
     /// So many services of a regional request do not start when it is approved. They have pages of their own.
+    #[display(" Blocked for now: {_0} of them.")]
     Blocked(usize),
-}
-
-impl fmt::Display for Caution {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoQuorum(reason) => write!(f, " No quorum: {reason}."),
-            Self::MayNotHelp(reason) => write!(f, " A move may not help: {reason}."),
-            Self::Overrules(reason) => write!(f, " An approval overrules: {reason}."),
-            Self::Blocked(count) => write!(f, " Blocked for now: {count} of them."),
-        }
-    }
 }
 
 /// The reason for sending an approval request.

@@ -1,72 +1,46 @@
 //! What the probes show about a service's standby and its record, and why a switchover does not start.
 
-use std::fmt;
 
 use super::conflicts::UnsafeSource;
 use super::guards::NotAdmitted;
 use crate::model::{RegionName, ScenarioName, ServiceName};
 
 /// Only the application is down, and nothing speaks for the standby.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Display)]
+#[display("the database in {active} works, and nothing shows that the application would do better in {standby}")]
 pub(crate) struct UnprovenBenefit {
     pub(crate) active: RegionName,
     pub(crate) standby: RegionName,
 }
 
-impl fmt::Display for UnprovenBenefit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { active, standby } = self;
-        write!(f, "the database in {active} works, and nothing shows that the application would do better in {standby}")
-    }
-}
-
 /// The service's record leads to none of its regions.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, derive_more::Display)]
+#[display(
+    "its record leads to {}, which is no region's target and is not overwritten without a person; declare \
+     that target for its region, or, behind a CDN, the name of the origin",
+    self.target
+)]
 pub(crate) struct ForeignRecord {
     pub(crate) target: String,
 }
 
-impl fmt::Display for ForeignRecord {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "its record leads to {}, which is no region's target and is not overwritten without a person; declare \
-             that target for its region, or, behind a CDN, the name of the origin",
-            self.target
-        )
-    }
-}
-
 /// The state of a region that should be a standby of the active one.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, derive_more::Display)]
 pub(crate) enum StandbyFact<'a> {
+    #[display("{standby} is a standby of {active}")]
     Ready { standby: &'a RegionName, active: &'a RegionName },
+    #[display("{standby} is down")]
     Down { standby: &'a RegionName },
+    #[display("the state of the database in {standby} is unknown")]
     Unknown { standby: &'a RegionName },
+    #[display("{standby} is being made a standby of {active}")]
     Reprotecting { standby: &'a RegionName, active: &'a RegionName },
+    #[display("the database in {standby} does not replicate from {active}")]
     NotReplicating { standby: &'a RegionName, active: &'a RegionName },
+    #[display("{standby} is not a standby of {active}, and scenario {scenario} has no `reprotect` plan")]
     NoReprotectPlan { standby: &'a RegionName, active: &'a RegionName, scenario: &'a ScenarioName },
+    #[display("{standby} is not a standby of {active}; run `failoverd reprotect {service}`")]
     NeedsReprotect { standby: &'a RegionName, active: &'a RegionName, service: &'a ServiceName },
-}
-
-impl fmt::Display for StandbyFact<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::Ready { standby, active } => write!(f, "{standby} is a standby of {active}"),
-            Self::Down { standby } => write!(f, "{standby} is down"),
-            Self::Unknown { standby } => write!(f, "the state of the database in {standby} is unknown"),
-            Self::Reprotecting { standby, active } => write!(f, "{standby} is being made a standby of {active}"),
-            Self::NotReplicating { standby, active } => {
-                write!(f, "the database in {standby} does not replicate from {active}")
-            }
-            Self::NoReprotectPlan { standby, active, scenario } => {
-                write!(f, "{standby} is not a standby of {active}, and scenario {scenario} has no `reprotect` plan")
-            }
-            Self::NeedsReprotect { standby, active, service } => {
-                write!(f, "{standby} is not a standby of {active}; run `failoverd reprotect {service}`")
-            }
-        }
-    }
 }
 
 /// The reason that a switchover does not start.

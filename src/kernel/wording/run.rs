@@ -11,20 +11,13 @@ use crate::model::time_format::{format_clock, format_deadline, format_span};
 use crate::model::{AbortCause, HumanDuration, Purpose, RegionName, RunId, ServiceName, StepName, WallTime};
 
 /// What people read for a step. The commands in the notice have its ID.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, derive_more::Display)]
 pub(crate) enum StepTitle {
     /// The name that a user gave it.
+    #[display("{_0}")]
     Id(StepName),
+    #[display("\"{_0}\"")]
     Words(String),
-}
-
-impl fmt::Display for StepTitle {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Id(name) => write!(f, "{name}"),
-            Self::Words(title) => write!(f, "\"{title}\""),
-        }
-    }
 }
 
 #[derive(Debug)]

@@ -65,17 +65,12 @@ impl fmt::Display for Response<'_> {
 }
 
 /// A run, named by what its plan does.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, derive_more::Display)]
+#[display("{} ({})", plan_phrase(self.scenario, self.plan), self.id)]
 pub(crate) struct NamedRun<'a> {
     pub(crate) id: &'a RunId,
     pub(crate) scenario: &'a ScenarioName,
     pub(crate) plan: &'a PlanName,
-}
-
-impl fmt::Display for NamedRun<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ({})", plan_phrase(self.scenario, self.plan), self.id)
-    }
 }
 
 /// The body of a status update, made of a [`KnownOutage`] and a [`Response`] as the notice stores them.

@@ -51,86 +51,60 @@ impl fmt::Display for StepEvidence<'_> {
 }
 
 /// Who skips a step, and why. It follows "skipped by".
-#[derive(Debug)]
+#[derive(Debug, derive_more::Display)]
 pub(crate) enum Skip<'a> {
+    #[display("the drill: it is in `skip`")]
     LeftOutOfDrill,
     /// A step of a drill's cleanup names a server that no longer has its role.
+    #[display("the drill: {_0}")]
     CleanupOfWrongServer(&'a WrongServer),
+    #[display("the plan: it gets a run of its own, once clients have moved")]
     Deferred,
     /// Its database is optional, and stays with this service.
+    #[display("the plan: {_0} uses the same database, which moves once both allow it")]
     UsedByOther(ServiceName),
+    #[display("the plan: it is for {only_in} runs, and this one is {kind}")]
     OtherKindOfRun {
         only_in: RunKind,
         kind: RunKind,
     },
+    #[display("the plan: its `when` is not met: {_0}")]
     ConditionNotMet(&'a StepGuard),
     /// The move has recovered, and must end before its remaining steps.
+    #[display("{DAEMON_ACTOR}: {_0}")]
     RunDismissed(&'a AbortCause),
     /// The check of the router protects nobody.
+    #[display("{DAEMON_ACTOR}: {active} serves no clients, so a fence cuts nobody off")]
     NoClients {
         active: &'a RegionName,
     },
 }
 
-impl fmt::Display for Skip<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::LeftOutOfDrill => f.write_str("the drill: it is in `skip`"),
-            Self::CleanupOfWrongServer(wrong) => write!(f, "the drill: {wrong}"),
-            Self::UsedByOther(user) => {
-                write!(f, "the plan: {user} uses the same database, which moves once both allow it")
-            }
-            Self::Deferred => f.write_str("the plan: it gets a run of its own, once clients have moved"),
-            Self::OtherKindOfRun { only_in, kind } => {
-                write!(f, "the plan: it is for {only_in} runs, and this one is {kind}")
-            }
-            Self::ConditionNotMet(guard) => write!(f, "the plan: its `when` is not met: {guard}"),
-            Self::RunDismissed(cause) => write!(f, "{DAEMON_ACTOR}: {cause}"),
-            Self::NoClients { active } => {
-                write!(f, "{DAEMON_ACTOR}: {active} serves no clients, so a fence cuts nobody off")
-            }
-        }
-    }
-}
-
 /// Why the server or the region that a step was loaded for is not the right one now.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Display)]
 pub(crate) enum WrongServer {
+    #[display("{service} has left {region} since this run started")]
     ServiceHasLeft {
         service: ServiceName,
         region: RegionName,
     },
+    #[display("run {run} is moving {service} away from {region}")]
     ServiceIsLeaving {
         service: ServiceName,
         region: RegionName,
         run: RunId,
     },
+    #[display("run {run} has changed {role} to {address} since this run started")]
     RoleChanged {
         role: TargetRole,
         address: String,
         run: RunId,
     },
     /// This earlier step would have given the server its role.
+    #[display("step {step} is not done, so the server that this step names has not taken over")]
     NotTakenOver {
         step: StepName,
     },
-}
-
-impl fmt::Display for WrongServer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::ServiceHasLeft { service, region } => write!(f, "{service} has left {region} since this run started"),
-            Self::ServiceIsLeaving { service, region, run } => {
-                write!(f, "run {run} is moving {service} away from {region}")
-            }
-            Self::RoleChanged { role, address, run } => {
-                write!(f, "run {run} has changed {role} to {address} since this run started")
-            }
-            Self::NotTakenOver { step } => {
-                write!(f, "step {step} is not done, so the server that this step names has not taken over")
-            }
-        }
-    }
 }
 
 /// Why a step gets no further.
@@ -232,30 +206,23 @@ impl fmt::Display for StepFailure<'_> {
 }
 
 /// Why the daemon records a call as refused or unknown, although no action has said so.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Display)]
 pub(crate) enum CallFailure<'a> {
+    #[display("the call did not return")]
     NoReturn,
+    #[display("the executor returned the result of another call")]
     WrongResult,
+    #[display("the drill was suspended during the call")]
     DrillSuspended,
+    #[display("not permitted: {error}")]
     NotPermitted {
         error: &'a str,
     },
     /// The change remains after the last attempt to undo it.
+    #[display("it is still in effect: {evidence}")]
     StillInEffect {
         evidence: &'a str,
     },
-}
-
-impl fmt::Display for CallFailure<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoReturn => f.write_str("the call did not return"),
-            Self::WrongResult => f.write_str("the executor returned the result of another call"),
-            Self::DrillSuspended => f.write_str("the drill was suspended during the call"),
-            Self::NotPermitted { error } => write!(f, "not permitted: {error}"),
-            Self::StillInEffect { evidence } => write!(f, "it is still in effect: {evidence}"),
-        }
-    }
 }
 
 /// The values of a plan's parameters, by name, that an action has rejected.

@@ -51,41 +51,24 @@ impl fmt::Display for StepCommands<'_> {
 }
 
 /// Why a stopped move is better given up.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, derive_more::Display)]
 pub(crate) enum ReasonToStay {
+    #[display("{service} serves in {active}")]
     ActiveServes { service: ServiceName, active: RegionName },
+    #[display("{active} still has the clients of {service}, and writes that the move would lose")]
     ActiveHasMore { service: ServiceName, active: RegionName },
+    #[display("the clients of {service} cannot be moved from {active}")]
     RouterFails { service: ServiceName, active: RegionName },
+    #[display("{service} does not work in {target}")]
     TargetFails { service: ServiceName, target: RegionName },
 }
 
-impl fmt::Display for ReasonToStay {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::ActiveServes { service, active } => write!(f, "{service} serves in {active}"),
-            Self::ActiveHasMore { service, active } => {
-                write!(f, "{active} still has the clients of {service}, and writes that the move would lose")
-            }
-            Self::TargetFails { service, target } => write!(f, "{service} does not work in {target}"),
-            Self::RouterFails { service, active } => {
-                write!(f, "the clients of {service} cannot be moved from {active}")
-            }
-        }
-    }
-}
-
 /// Why a stopped step continues without an operator.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, derive_more::Display)]
 pub(crate) enum Resumption {
+    #[display("its guards pass again")]
     GuardsPass,
+    #[display("its target answers again")]
     TargetAnswers,
 }
 
-impl fmt::Display for Resumption {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::GuardsPass => "its guards pass again",
-            Self::TargetAnswers => "its target answers again",
-        })
-    }
-}

@@ -40,8 +40,9 @@ pub struct Subject {
 }
 
 /// The probe state that a leaf tests for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
 pub enum ExpectedState {
     /// The verdict is Up, whether degraded or not.
     Up,
@@ -60,17 +61,6 @@ impl From<Health> for ExpectedState {
             Health::Down => Self::Down,
             Health::Unknown => Self::Unknown,
         }
-    }
-}
-
-impl fmt::Display for ExpectedState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Up => "up",
-            Self::Down => "down",
-            Self::Unknown => "unknown",
-            Self::Degraded => "degraded",
-        })
     }
 }
 

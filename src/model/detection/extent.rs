@@ -114,25 +114,18 @@ impl fmt::Display for Extent {
 }
 
 /// The reason for preferring one scenario over another that is met at the same time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::Display)]
 #[serde(rename_all = "snake_case")]
 pub enum Preference {
     /// Its condition covers more of the probes that are down.
+    #[strum(to_string = "explains more of what is down")]
     ExplainsMore,
     /// It covers as many, and its condition names fewer probes as down.
+    #[strum(to_string = "explains as much and is more specific")]
     MoreSpecific,
     /// It is equally specific, and is more severe or listed first.
+    #[strum(to_string = "explains as much, is as specific and comes first")]
     ComesFirst,
-}
-
-impl fmt::Display for Preference {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::ExplainsMore => "explains more of what is down",
-            Self::MoreSpecific => "explains as much and is more specific",
-            Self::ComesFirst => "explains as much, is as specific and comes first",
-        })
-    }
 }
 
 /// The choice of one scenario among those that are met, with the reasons.

@@ -13,8 +13,9 @@ use super::facts::ProbeFacts;
 pub use crate::compat::observation::Observation;
 
 /// Three-valued health. `Unknown` means that the check could not be made; it never counts as `Down`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema, strum::Display)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
 pub enum Health {
     /// The target responded as expected.
     Up,
@@ -22,16 +23,6 @@ pub enum Health {
     Down,
     /// The target could not be checked.
     Unknown,
-}
-
-impl fmt::Display for Health {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Up => "up",
-            Self::Down => "down",
-            Self::Unknown => "unknown",
-        })
-    }
 }
 
 /// The result of one probe attempt.
@@ -268,8 +259,9 @@ impl CauseKind {
 }
 
 /// The health that a cause is mapped to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema, strum::Display)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
 pub enum Meaning {
     /// Counts towards `fall`.
     Down,
@@ -279,17 +271,6 @@ pub enum Meaning {
     Unknown,
     /// The cause is ignored.
     Up,
-}
-
-impl fmt::Display for Meaning {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Down => "down",
-            Self::Degraded => "degraded",
-            Self::Unknown => "unknown",
-            Self::Up => "up",
-        })
-    }
 }
 
 #[doc(hidden)]

@@ -1,6 +1,5 @@
 //! Votes and verdicts.
 
-use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -109,35 +108,29 @@ pub struct ReplicationEvidence {
 }
 
 /// The reason that there is no verdict.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, strum::Display)]
 #[serde(rename_all = "snake_case")]
 pub enum Inconclusive {
     /// No vantage has finished its first rise or fall.
+    #[strum(to_string = "no vote yet")]
     NotYet,
     /// The votes are too old.
+    #[strum(to_string = "votes expired")]
     Expired,
     /// Too few vantages could check the target.
+    #[strum(to_string = "too few votes")]
     TooFewVotes,
     /// The vantages do not agree.
+    #[strum(to_string = "votes disagree")]
     Split,
     /// The anchors do not respond, so this daemon may be isolated.
+    #[strum(to_string = "anchors unreachable")]
     Isolated,
     /// There are no anchors and no witness responds, so this daemon may be isolated.
+    #[strum(to_string = "no witness answers")]
     NoWitness,
     /// The clock jumped or the event loop stalled, so the votes were dropped.
+    #[strum(to_string = "tilt: clock jumped or loop stalled")]
     Tilt,
 }
 
-impl fmt::Display for Inconclusive {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::NotYet => "no vote yet",
-            Self::Expired => "votes expired",
-            Self::TooFewVotes => "too few votes",
-            Self::Split => "votes disagree",
-            Self::Isolated => "anchors unreachable",
-            Self::NoWitness => "no witness answers",
-            Self::Tilt => "tilt: clock jumped or loop stalled",
-        })
-    }
-}

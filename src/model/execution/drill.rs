@@ -1,7 +1,6 @@
 //! Drills: rehearsals of a plan against substitutes, using the same code and guards as a real run.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -70,17 +69,20 @@ impl Drills {
 }
 
 /// The result of a drill.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, derive_more::Display)]
 #[serde(rename_all = "snake_case")]
 pub enum DrillVerdict {
     /// All steps completed in time, and the outcome conditions are met.
+    #[display("passed")]
     Passed,
     /// A step failed, the drill took too long, or an outcome condition is not met.
+    #[display("failed: {reason}")]
     Failed {
         /// The reason for the failure.
         reason: String,
     },
     /// An operator, an alarm or a real incident stopped the drill. This says nothing about the plan.
+    #[display("aborted: {reason}")]
     Aborted {
         /// The operator or event that stopped the drill.
         reason: String,
@@ -94,16 +96,6 @@ impl DrillVerdict {
             Self::Passed => "passed",
             Self::Failed { .. } => "failed",
             Self::Aborted { .. } => "aborted",
-        }
-    }
-}
-
-impl fmt::Display for DrillVerdict {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Passed => f.write_str("passed"),
-            Self::Failed { reason } => write!(f, "failed: {reason}"),
-            Self::Aborted { reason } => write!(f, "aborted: {reason}"),
         }
     }
 }

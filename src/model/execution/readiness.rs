@@ -197,28 +197,19 @@ pub struct Dependency {
 }
 
 /// The way in which a dependency is used.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::Display)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "lowercase")]
 pub enum DependencyKind {
     /// It is the endpoint that is called.
     Endpoint,
     /// It supplies credentials.
     Credentials,
     /// It resolves the endpoint's name.
+    #[strum(to_string = "DNS")]
     Dns,
     /// It stores state.
     State,
-}
-
-impl fmt::Display for DependencyKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Endpoint => "endpoint",
-            Self::Credentials => "credentials",
-            Self::Dns => "DNS",
-            Self::State => "state",
-        })
-    }
 }
 
 /// The location of a dependency.

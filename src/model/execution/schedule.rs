@@ -104,10 +104,11 @@ impl<'de> Deserialize<'de> for Schedule {
 }
 
 /// A blackout window for drills, in the time zone of the schedule.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(rename_all = "snake_case")]
 pub enum BlackoutWindow {
     /// An inclusive range of dates.
+    #[display("{from} to {to}")]
     Days {
         /// The first day.
         from: Date,
@@ -115,6 +116,7 @@ pub enum BlackoutWindow {
         to: Date,
     },
     /// A weekly window in minutes since Monday 00:00. It may wrap around the end of the week.
+    #[display("{} to {}", format_week_time(*from), format_week_time(*to))]
     Weekly {
         /// The start, inclusive.
         from: u16,
@@ -149,15 +151,6 @@ impl BlackoutWindow {
                 let minute = day * MINUTES_PER_DAY + minute;
                 if from < to { (*from..*to).contains(&minute) } else { minute >= *from || minute < *to }
             }
-        }
-    }
-}
-
-impl fmt::Display for BlackoutWindow {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Days { from, to } => write!(f, "{from} to {to}"),
-            Self::Weekly { from, to } => write!(f, "{} to {}", format_week_time(*from), format_week_time(*to)),
         }
     }
 }

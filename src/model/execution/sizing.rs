@@ -1,7 +1,6 @@
 //! Marks the steps that bring a region in line with its role, such as by giving it its size, so that the daemon can
 //! repeat them outside their plan.
 
-use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -43,26 +42,34 @@ impl Adjustment {
 }
 
 /// A change that follows the role of a region.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, derive_more::Display)]
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "SizeChange")]
 #[doc(hidden)]
 pub enum AdjustmentKind {
     /// Adds the capacity for the region's load.
+    #[display("grow")]
     Grow,
     /// Starts a workload that runs in the active region only.
+    #[display("start")]
     Start,
     /// Stops such a workload.
+    #[display("stop")]
     Stop,
     /// Removes the capacity that the region no longer needs.
+    #[display("shrink")]
     Shrink,
     /// Gives the autoscaler its owner's limits back.
+    #[display("release")]
     Release,
     /// Sends away the clients that are left on a former primary.
+    #[display("disconnect")]
     Disconnect,
     /// Promotes a database that the service can do without.
+    #[display("promote")]
     Promote,
     /// Makes such a database a standby.
+    #[display("rejoin")]
     Rejoin,
 }
 
@@ -90,17 +97,3 @@ impl AdjustmentKind {
     }
 }
 
-impl fmt::Display for AdjustmentKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Grow => "grow",
-            Self::Start => "start",
-            Self::Stop => "stop",
-            Self::Shrink => "shrink",
-            Self::Release => "release",
-            Self::Disconnect => "disconnect",
-            Self::Promote => "promote",
-            Self::Rejoin => "rejoin",
-        })
-    }
-}

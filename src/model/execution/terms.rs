@@ -88,23 +88,16 @@ impl Terms {
 }
 
 /// The kind of a run.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema, derive_more::Display)]
 #[serde(rename_all = "snake_case")]
 pub enum RunKind {
     /// The primary still responds, so it is drained and demoted without data loss.
+    #[display("graceful")]
     Graceful,
     /// The primary is unavailable, or is treated as such.
     #[default]
+    #[display("ungraceful")]
     Ungraceful,
-}
-
-impl fmt::Display for RunKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Graceful => "graceful",
-            Self::Ungraceful => "ungraceful",
-        })
-    }
 }
 
 /// One condition of a step.
@@ -175,23 +168,17 @@ impl DrillPart {
 }
 
 /// The final status of a step.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, derive_more::Display)]
 #[serde(rename = "Ended", rename_all = "snake_case")]
 pub enum StepEndKind {
     /// The step completed.
+    #[display("already done")]
     Done,
     /// The step failed, and its `on_error` let the run continue.
+    #[display("failed")]
     Failed,
     /// The step was skipped.
+    #[display("was left out")]
     Skipped,
 }
 
-impl fmt::Display for StepEndKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Done => "already done",
-            Self::Failed => "failed",
-            Self::Skipped => "was left out",
-        })
-    }
-}

@@ -8,8 +8,9 @@ use serde::{Deserialize, Serialize};
 pub use super::hold_reason::Decision;
 
 /// The level of automation, ordered from the most permissive to the most cautious.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema, strum::Display)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "lowercase")]
 pub enum Mode {
     /// The daemon acts automatically.
     Auto,
@@ -17,17 +18,8 @@ pub enum Mode {
     #[default]
     Approve,
     /// The daemon does everything except act.
+    #[strum(to_string = "alert-only")]
     AlertOnly,
-}
-
-impl fmt::Display for Mode {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Auto => "auto",
-            Self::Approve => "approve",
-            Self::AlertOnly => "alert-only",
-        })
-    }
 }
 
 /// The behavior when an approval request gets no response by its deadline.

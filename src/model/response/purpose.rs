@@ -15,32 +15,25 @@ use crate::serde_helpers::with_text_in_by;
 pub const DAEMON_ACTOR: &str = "failoverd";
 
 /// Who asked for a run.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(rename_all = "snake_case", tag = "requester")]
 #[doc(hidden)]
 pub enum Requester {
     /// A person or a program, with a command.
+    #[display("{by}")]
     Operator {
         /// The identity, or those of all approvers.
         by: String,
     },
     /// The daemon, by its own decision.
+    #[display("{DAEMON_ACTOR}")]
     Daemon,
     /// A schedule in the configuration.
+    #[display("schedule")]
     Schedule,
     /// The run of another service, which moves a database or a record that this service uses too.
+    #[display("{DAEMON_ACTOR}, together with {service}")]
     SharedDatabase { service: ServiceName },
-}
-
-impl fmt::Display for Requester {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Operator { by } => f.write_str(by),
-            Self::Daemon => f.write_str(DAEMON_ACTOR),
-            Self::Schedule => f.write_str("schedule"),
-            Self::SharedDatabase { service } => write!(f, "{DAEMON_ACTOR}, together with {service}"),
-        }
-    }
 }
 
 /// What a run is for, and who asked for it.

@@ -130,20 +130,32 @@ struct Elector {
 }
 
 /// The reason why an election round failed.
+#[derive(derive_more::Display)]
 enum ElectionError {
+    #[display("{_0}")]
     Replication(ReplicationError),
     /// The journal has a newer schema version.
+    #[display(
+        "the journal is of schema {journal}, and this version ({}) reads {supported}: upgrade this member",
+        env!("CARGO_PKG_VERSION")
+    )]
     Schema {
         journal: u32,
         supported: u32,
     },
     /// The journal in etcd may not be the one that the members wrote.
+    #[display("{_0}")]
     Unproven(UnverifiedJournal),
     /// The named member must first merge its standalone records.
+    #[display(
+        "{_0} has led without the cluster, and has to reach etcd before anybody else leads. If it cannot, stop it"
+    )]
     StandalonePeer(VantageId),
     /// A process that started earlier has the same name.
+    #[display("another daemon that started earlier is named {_0} too: give each machine its own `daemon.name`")]
     DuplicateName(VantageId),
     /// The journal belongs to a cluster that does not list this daemon.
+    #[display("{_0}")]
     NotAMember(NotAMember),
 }
 
@@ -156,29 +168,6 @@ impl From<EtcdError> for ElectionError {
 impl From<ReplicationError> for ElectionError {
     fn from(reason: ReplicationError) -> Self {
         Self::Replication(reason)
-    }
-}
-
-impl std::fmt::Display for ElectionError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Replication(reason) => reason.fmt(f),
-            Self::Unproven(reason) => reason.fmt(f),
-            Self::NotAMember(reason) => reason.fmt(f),
-            Self::StandalonePeer(name) => write!(
-                f,
-                "{name} has led without the cluster, and has to reach etcd before anybody else leads. If it cannot, stop it"
-            ),
-            Self::DuplicateName(name) => write!(
-                f,
-                "another daemon that started earlier is named {name} too: give each machine its own `daemon.name`"
-            ),
-            Self::Schema { journal, supported } => write!(
-                f,
-                "the journal is of schema {journal}, and this version ({}) reads {supported}: upgrade this member",
-                env!("CARGO_PKG_VERSION")
-            ),
-        }
     }
 }
 

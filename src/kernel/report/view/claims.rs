@@ -1,6 +1,5 @@
 //! The five claims that make up a service's protection, each with its evidence.
 
-use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -10,18 +9,23 @@ use crate::report::backup::BackupView;
 
 /// A claim about the loss of a service's active region, with everything in it.
 #[doc(hidden)]
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, strum::Display)]
 #[serde(rename_all = "snake_case")]
 pub enum Claim {
     /// The probes and vantages that survive would meet the condition, with a quorum.
+    #[strum(to_string = "It would notice")]
     WouldNotice,
     /// A receiver that reaches people survives.
+    #[strum(to_string = "Somebody would hear")]
     WouldBeHeard,
     /// A daemon survives and may send each request of the plan, and no guard objects.
+    #[strum(to_string = "It could act")]
     CouldAct,
     /// The standby has the primary's data within the RPO, and would take writes.
+    #[strum(to_string = "The data is there")]
     HasData,
     /// Both sides were described and compared.
+    #[strum(to_string = "The standby is like the primary")]
     IsAlike,
 }
 
@@ -30,39 +34,19 @@ impl Claim {
     pub const ALL: [Self; 5] = [Self::WouldNotice, Self::WouldBeHeard, Self::CouldAct, Self::HasData, Self::IsAlike];
 }
 
-impl fmt::Display for Claim {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::WouldNotice => "It would notice",
-            Self::WouldBeHeard => "Somebody would hear",
-            Self::CouldAct => "It could act",
-            Self::HasData => "The data is there",
-            Self::IsAlike => "The standby is like the primary",
-        })
-    }
-}
-
 /// What the evidence says about a claim, the worst last.
 #[doc(hidden)]
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, strum::Display)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "lowercase")]
 pub enum ClaimState {
     /// It was seen to work.
     Proved,
     /// There is no evidence either way. The service is still protected.
+    #[strum(to_string = "not proved")]
     NotProved,
     /// The failover would fail, or clients would fail after it. The service is unprotected.
     Broken,
-}
-
-impl fmt::Display for ClaimState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Proved => "proved",
-            Self::NotProved => "not proved",
-            Self::Broken => "broken",
-        })
-    }
 }
 
 /// One claim of one service.

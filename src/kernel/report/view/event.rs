@@ -1,7 +1,6 @@
 //! Views of regional events and their approval requests.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -75,37 +74,28 @@ pub struct EventMember {
 }
 
 /// The progress of one service's recovery.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::Display)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "lowercase")]
 pub enum MemberState {
     /// It is down and needs no approval: it waits for a guard, or has no plan to run.
     Down,
     /// It needs an approval.
+    #[strum(to_string = "needs approval")]
     Asked,
     /// It is approved, and waits for its turn or for a guard.
+    #[strum(to_string = "approved, waiting")]
     Approved,
     /// Its failover was denied.
     Denied,
     /// Its run is active.
+    #[strum(to_string = "failing over")]
     Moving,
     /// Its run has stopped and needs an operator.
+    #[strum(to_string = "stopped, needs you")]
     Stopped,
     /// It has recovered.
     Back,
-}
-
-impl fmt::Display for MemberState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Down => "down",
-            Self::Asked => "needs approval",
-            Self::Approved => "approved, waiting",
-            Self::Denied => "denied",
-            Self::Moving => "failing over",
-            Self::Stopped => "stopped, needs you",
-            Self::Back => "back",
-        })
-    }
 }
 
 /// The approval request of an event: all of its services that need an approval, in all waves.

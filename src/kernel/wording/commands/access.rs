@@ -1,6 +1,5 @@
 //! Replies about tokens, sessions and the two-person rule.
 
-use std::fmt;
 
 use super::reply::{AnswerFact, RefusalFact};
 use crate::model::RefusalCode::{BadText, BadTime, Guard, NotNow};
@@ -75,95 +74,64 @@ impl RefusalFact for AccessRefusal<'_> {
 }
 
 /// The result of a command on tokens or sessions, or of one that needs several approvers.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, derive_more::Display)]
 pub(crate) enum AccessAnswer<'a> {
+    #[display("signed in")]
     SignedIn,
+    #[display("signed out")]
     SignedOut,
+    #[display("token {token} created for {}: role {role}, expires on {}", person.unwrap_or("a program"), expires.day())]
     TokenCreated { token: &'a str, person: Option<&'a str>, role: Role, expires: WallTime },
+    #[display("token {token} revoked")]
     TokenRevoked { token: &'a str },
+    #[display(
+        "approved, and it starts when its guards allow: see `failoverd explain`. To start it now, every approver \
+         types `{command}`"
+    )]
     ApprovedWithGuards { command: &'a str },
+    #[display("denied; waiting commands that are cancelled: {count}")]
     OrdersCancelled { count: usize },
+    #[display("the daemon moves it after {}", list_names(services.iter().copied()))]
     MovesAfter { services: &'a [&'a str] },
+    #[display("another run has taken its place")]
     MovedMeanwhile,
+    #[display(
+        "not done yet: {confirmed} of {required} approvers have confirmed ({names}): {missing} to type \
+         `{command}` within 10 minutes",
+        missing = format_missing_approvers((required as usize).saturating_sub(confirmed))
+    )]
     NeedsMoreApprovers { confirmed: usize, required: u32, names: &'a str, command: &'a str },
 }
 
 impl AnswerFact for AccessAnswer<'_> {}
 
-impl fmt::Display for AccessAnswer<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::SignedIn => f.write_str("signed in"),
-            Self::SignedOut => f.write_str("signed out"),
-            Self::TokenCreated { token, person, role, expires } => write!(
-                f,
-                "token {token} created for {}: role {role}, expires on {}",
-                person.unwrap_or("a program"),
-                expires.day()
-            ),
-            Self::TokenRevoked { token } => write!(f, "token {token} revoked"),
-            Self::ApprovedWithGuards { command } => write!(
-                f,
-                "approved, and it starts when its guards allow: see `failoverd explain`. To start it now, every approver \
-                 types `{command}`"
-            ),
-            Self::OrdersCancelled { count } => write!(f, "denied; waiting commands that are cancelled: {count}"),
-            Self::MovesAfter { services } => {
-                write!(f, "the daemon moves it after {}", list_names(services.iter().copied()))
-            }
-            Self::MovedMeanwhile => f.write_str("another run has taken its place"),
-            Self::NeedsMoreApprovers { confirmed, required, names, command } => write!(
-                f,
-                "not done yet: {confirmed} of {required} approvers have confirmed ({names}): {missing} to type \
-                 `{command}` within 10 minutes",
-                missing = format_missing_approvers((required as usize).saturating_sub(confirmed))
-            ),
-        }
-    }
-}
-
 /// What several approvers have to confirm.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, derive_more::Display)]
 pub(crate) enum Change<'a> {
+    #[display("overruling the guard of step {step}")]
     OverruleGuard { step: &'a StepName },
+    #[display("the switchover of {region}")]
     SwitchOverRegion { region: &'a RegionName },
+    #[display("letting the daemon act without approval")]
     ActWithoutApproval,
+    #[display("{}", plan_phrase(scenario, plan))]
     RunPlan { scenario: &'a ScenarioName, plan: &'a PlanName },
+    #[display("letting {member} continue runs without the cluster")]
     LeadWithoutCluster { member: &'a VantageId },
 }
 
-impl fmt::Display for Change<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::OverruleGuard { step } => write!(f, "overruling the guard of step {step}"),
-            Self::SwitchOverRegion { region } => write!(f, "the switchover of {region}"),
-            Self::ActWithoutApproval => f.write_str("letting the daemon act without approval"),
-            Self::RunPlan { scenario, plan } => f.write_str(&plan_phrase(scenario, plan)),
-            Self::LeadWithoutCluster { member } => write!(f, "letting {member} continue runs without the cluster"),
-        }
-    }
-}
-
 /// How a command could lead to an unapproved action, so that it needs an approver.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, derive_more::Display)]
 pub(crate) enum AutonomyIncrease<'a> {
+    #[display("it ends the {window}")]
     EndsWindow { window: &'a MaintenanceWindow },
+    #[display("mode {requested} is less strict than {current}, which is in force")]
     LaxerMode { requested: Mode, current: Mode },
+    #[display("{by} paused, and without the pause the daemon may act by itself")]
     EndsPause { by: &'a str },
+    #[display("{by} paused run {run}")]
     EndsPauseOfRun { by: &'a str, run: &'a RunId },
+    #[display("the token is for an approver")]
     ApproverToken,
 }
 
-impl fmt::Display for AutonomyIncrease<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::EndsWindow { window } => write!(f, "it ends the {window}"),
-            Self::LaxerMode { requested, current } => {
-                write!(f, "mode {requested} is less strict than {current}, which is in force")
-            }
-            Self::EndsPause { by } => write!(f, "{by} paused, and without the pause the daemon may act by itself"),
-            Self::EndsPauseOfRun { by, run } => write!(f, "{by} paused run {run}"),
-            Self::ApproverToken => f.write_str("the token is for an approver"),
-        }
-    }
-}

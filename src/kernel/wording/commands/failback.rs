@@ -109,25 +109,18 @@ impl fmt::Display for FailbackAnswer<'_> {
 }
 
 /// What the divergence check has found out about writes that only an old primary has.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Display)]
 pub(crate) enum DivergenceFinding {
+    #[display("no failover is on record")]
     NoFailover,
+    #[display("{} is already a replica of {}", primary_name(pair), pair.standby)]
     Follows { pair: ReplicationPair },
+    #[display("{divergence}")]
     NoWrites { divergence: Divergence },
+    #[display("discarded: {divergence}")]
     Discarded { divergence: Divergence },
+    #[display("discarded, amount unknown: {reason}")]
     DiscardedUnknown { reason: Incomparable },
-}
-
-impl fmt::Display for DivergenceFinding {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoFailover => f.write_str("no failover is on record"),
-            Self::Follows { pair } => write!(f, "{} is already a replica of {}", primary_name(pair), pair.standby),
-            Self::NoWrites { divergence } => write!(f, "{divergence}"),
-            Self::Discarded { divergence } => write!(f, "discarded: {divergence}"),
-            Self::DiscardedUnknown { reason } => write!(f, "discarded, amount unknown: {reason}"),
-        }
-    }
 }
 
 fn primary_name(pair: &ReplicationPair) -> &str {

@@ -1,6 +1,5 @@
 //! Replies to the commands that declare, acknowledge, close and grade incidents, and complete their follow-ups.
 
-use std::fmt;
 
 use super::reply::{AnswerFact, RefusalFact};
 use crate::model::RefusalCode::{BadNote, BadText, BadTime, NotFound, NotNow};
@@ -60,39 +59,28 @@ impl RefusalFact for IncidentRefusal<'_> {
 }
 
 /// The result of a command on an incident.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, derive_more::Display)]
 pub(crate) enum IncidentAnswer<'a> {
+    #[display("{event} acknowledged: {incidents} incident{}", if incidents == 1 { "" } else { "s" })]
     EventAcknowledged { event: &'a EventName, incidents: usize },
+    #[display("{event} is already acknowledged")]
     EventAlreadyAcknowledged { event: &'a EventName },
+    #[display(
+        "{incident} is open; `failoverd execute PLAN --incident {incident}`, and `failoverd close \
+         {incident}` at the end"
+    )]
     Declared { incident: &'a IncidentId },
+    #[display("{incident} is closed")]
     Closed { incident: &'a IncidentId },
+    #[display("{incident} acknowledged")]
     Acknowledged { incident: &'a IncidentId },
+    #[display("already acknowledged by {by}")]
     AlreadyAcknowledged { by: &'a str },
+    #[display("{incident} is graded {grade}{}", optional(" in place of ", previous, ""))]
     Graded { incident: &'a IncidentId, grade: Grade, previous: Option<Grade> },
+    #[display("follow-up {duty} of {incident} is done")]
     FollowUpDone { incident: &'a IncidentId, duty: &'a DutyName },
 }
 
 impl AnswerFact for IncidentAnswer<'_> {}
 
-impl fmt::Display for IncidentAnswer<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::EventAcknowledged { event, incidents } => {
-                write!(f, "{event} acknowledged: {incidents} incident{}", if incidents == 1 { "" } else { "s" })
-            }
-            Self::EventAlreadyAcknowledged { event } => write!(f, "{event} is already acknowledged"),
-            Self::Declared { incident } => write!(
-                f,
-                "{incident} is open; `failoverd execute PLAN --incident {incident}`, and `failoverd close \
-                 {incident}` at the end"
-            ),
-            Self::Closed { incident } => write!(f, "{incident} is closed"),
-            Self::Acknowledged { incident } => write!(f, "{incident} acknowledged"),
-            Self::AlreadyAcknowledged { by } => write!(f, "already acknowledged by {by}"),
-            Self::Graded { incident, grade, previous } => {
-                write!(f, "{incident} is graded {grade}{}", optional(" in place of ", previous, ""))
-            }
-            Self::FollowUpDone { incident, duty } => write!(f, "follow-up {duty} of {incident} is done"),
-        }
-    }
-}

@@ -1,6 +1,5 @@
 //! Replies to the commands that retry, skip, approve or complete steps.
 
-use std::fmt;
 
 use super::reply::{AnswerFact, RefusalFact};
 use crate::model::RefusalCode::{Guard, NotNow};
@@ -48,34 +47,25 @@ impl RefusalFact for StepRefusal<'_> {
 }
 
 /// The result of a command on a step.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, derive_more::Display)]
 pub(crate) enum StepAnswer<'a> {
+    #[display("step {step} is retried: it checks the target first")]
     Retried { step: &'a StepName },
+    #[display("step {step} skipped; the run continues without it")]
     Skipped { step: &'a StepName },
+    #[display("step {step} approved")]
     Approved { step: &'a StepName },
+    #[display("task {step} of run {run} is done")]
     TaskDone { run: &'a RunId, step: &'a StepName },
+    #[display("step {step} continues; its guard is overruled")]
     GuardOverruled { step: &'a StepName },
+    #[display("{}", batch.describe(done))]
     BatchDone { batch: Batch, done: usize },
+    #[display("{}; {refused} refused, the first because {first}", batch.describe(done))]
     BatchPartlyDone { batch: Batch, done: usize, refused: usize, first: &'a dyn Worded },
 }
 
 impl AnswerFact for StepAnswer<'_> {}
-
-impl fmt::Display for StepAnswer<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::Retried { step } => write!(f, "step {step} is retried: it checks the target first"),
-            Self::Skipped { step } => write!(f, "step {step} skipped; the run continues without it"),
-            Self::Approved { step } => write!(f, "step {step} approved"),
-            Self::TaskDone { run, step } => write!(f, "task {step} of run {run} is done"),
-            Self::GuardOverruled { step } => write!(f, "step {step} continues; its guard is overruled"),
-            Self::BatchDone { batch, done } => f.write_str(&batch.describe(done)),
-            Self::BatchPartlyDone { batch, done, refused, first } => {
-                write!(f, "{}; {refused} refused, the first because {first}", batch.describe(done))
-            }
-        }
-    }
-}
 
 /// What one command does to many steps or runs.
 #[derive(Clone, Copy, Debug)]

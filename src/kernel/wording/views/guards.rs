@@ -1,57 +1,42 @@
 //! What `failoverd explain` says about a guard that does not block.
 
-use std::fmt;
 
 use crate::model::response::guard_name::GuardName;
 
 /// The state of a guard that has no hold to show.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, derive_more::Display)]
 pub(crate) enum GuardDetail<'a> {
+    #[display("{}", passed_check(guard))]
     Passed { guard: GuardName },
+    #[display("does not apply: {why}")]
     NotApplicable { why: NothingToCheck },
+    #[display("an approver must decide: {reason}")]
     NeedsApprover { reason: &'a str },
 }
 
-impl fmt::Display for GuardDetail<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::Passed { guard } => f.write_str(passed_check(guard)),
-            Self::NotApplicable { why } => write!(f, "does not apply: {why}"),
-            Self::NeedsApprover { reason } => write!(f, "an approver must decide: {reason}"),
-        }
-    }
-}
-
 /// Why a guard does not apply to a scenario.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, derive_more::Display)]
 pub(crate) enum NothingToCheck {
+    #[display("flap damping is off")]
     FlapDampingOff,
+    #[display("`replica_veto` is off")]
     ReplicaVetoOff,
+    #[display("the scenario has no `replication`")]
     NoReplication,
+    #[display("the scenario has no `local_failover_first`")]
     NoLocalFailover,
+    #[display("the scenario has no `unless`")]
     NoUnless,
+    #[display("the scenario has no `requires`")]
     NoRequires,
+    #[display("the scenario has no `rpo`, so the loss is not limited")]
     NoRpo,
+    #[display("the service has no `after`")]
     NoDependencies,
+    #[display("policy.failovers_at_once is not set")]
     NoLimitAtOnce,
+    #[display("the condition is not met")]
     ConditionNotMet,
-}
-
-impl fmt::Display for NothingToCheck {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::FlapDampingOff => f.write_str("flap damping is off"),
-            Self::ReplicaVetoOff => f.write_str("`replica_veto` is off"),
-            Self::NoReplication => f.write_str("the scenario has no `replication`"),
-            Self::NoLocalFailover => f.write_str("the scenario has no `local_failover_first`"),
-            Self::NoUnless => f.write_str("the scenario has no `unless`"),
-            Self::NoRequires => f.write_str("the scenario has no `requires`"),
-            Self::NoRpo => f.write_str("the scenario has no `rpo`, so the loss is not limited"),
-            Self::NoDependencies => f.write_str("the service has no `after`"),
-            Self::NoLimitAtOnce => f.write_str("policy.failovers_at_once is not set"),
-            Self::ConditionNotMet => f.write_str("the condition is not met"),
-        }
-    }
 }
 
 /// Returns what a guard that passes has found.

@@ -107,19 +107,11 @@ impl fmt::Display for ProtectionGap<'_> {
 }
 
 /// What the commits of a primary are missing.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, derive_more::Display)]
 pub(crate) enum CommitHang<'a> {
+    #[display("{probe} cannot store a commit, as when its disk or its memory is full")]
     Storage { probe: &'a ProbeName },
+    #[display("commits on {probe} wait for a synchronous standby")]
     SynchronousStandby { probe: &'a ProbeName },
 }
 
-impl fmt::Display for CommitHang<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::Storage { probe } => {
-                write!(f, "{probe} cannot store a commit, as when its disk or its memory is full")
-            }
-            Self::SynchronousStandby { probe } => write!(f, "commits on {probe} wait for a synchronous standby"),
-        }
-    }
-}

@@ -1,57 +1,50 @@
 //! The texts that the engine stores in journal records, and that timelines and reports show.
 
-use std::fmt;
 
 use crate::model::{RegionName, VantageId};
 use crate::wording::headline::optional;
 use crate::wording::worded::Worded;
 
 /// The reason, the evidence or the result in a record.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, derive_more::Display)]
 pub(crate) enum RecordText<'a> {
     /// Who has closed an incident, or aborted a drill.
+    #[display("by {by}{}", optional(": ", note, ""))]
     ByOperator {
         by: &'a str,
         note: Option<&'a str>,
     },
+    #[display("refused: {refusal}")]
     CommandRefused {
         refusal: &'a dyn Worded,
     },
+    #[display("interrupted by {by}")]
     StepInterrupted {
         by: &'a str,
     },
+    #[display("approved by {by}")]
     StepApproved {
         by: &'a str,
     },
+    #[display("done by {by}{}", optional(": ", note, ""))]
     TaskDone {
         by: &'a str,
         note: Option<&'a str>,
     },
+    #[display("{by} has chosen {region}")]
     RegionChosen {
         by: &'a str,
         region: &'a RegionName,
     },
+    #[display("the leader changed during the call")]
     LeaderChangedInCall,
+    #[display("{member} leads without the cluster")]
     LeadsWithoutCluster {
         member: &'a VantageId,
     },
+    #[display("the daemon exited during the call")]
     DaemonExitedInCall,
+    #[display("refused: not permitted")]
     CommandNotPermitted,
 }
 
-impl fmt::Display for RecordText<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::ByOperator { by, note } => write!(f, "by {by}{}", optional(": ", note, "")),
-            Self::CommandRefused { refusal } => write!(f, "refused: {refusal}"),
-            Self::StepInterrupted { by } => write!(f, "interrupted by {by}"),
-            Self::StepApproved { by } => write!(f, "approved by {by}"),
-            Self::TaskDone { by, note } => write!(f, "done by {by}{}", optional(": ", note, "")),
-            Self::RegionChosen { by, region } => write!(f, "{by} has chosen {region}"),
-            Self::LeaderChangedInCall => f.write_str("the leader changed during the call"),
-            Self::LeadsWithoutCluster { member } => write!(f, "{member} leads without the cluster"),
-            Self::DaemonExitedInCall => f.write_str("the daemon exited during the call"),
-            Self::CommandNotPermitted => f.write_str("refused: not permitted"),
-        }
-    }
-}

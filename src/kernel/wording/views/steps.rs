@@ -1,51 +1,37 @@
 //! The target and the detail of a step in the view of a run.
 
-use std::fmt;
 
 use crate::model::{HumanDuration, ProbeName, RunId, StepName};
 
 /// What a step without an action works on.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, derive_more::Display)]
 pub(crate) enum StepTarget<'a> {
+    #[display("evaluates its condition for the steps that follow")]
     Condition,
+    #[display("{count} step{}", if count == 1 { "" } else { "s" })]
     AllSteps { count: usize },
+    #[display("{minimum} of {count} steps")]
     SomeSteps { minimum: usize, count: usize },
+    #[display("{probe} for {hold}")]
     SteadyProbe { probe: &'a ProbeName, hold: HumanDuration },
 }
 
-impl fmt::Display for StepTarget<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::Condition => f.write_str("evaluates its condition for the steps that follow"),
-            Self::AllSteps { count } => write!(f, "{count} step{}", if count == 1 { "" } else { "s" }),
-            Self::SomeSteps { minimum, count } => write!(f, "{minimum} of {count} steps"),
-            Self::SteadyProbe { probe, hold } => write!(f, "{probe} for {hold}"),
-        }
-    }
-}
-
 /// What a step waits for, or how it has ended.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, derive_more::Display)]
 pub(crate) enum StepDetail<'a> {
+    #[display("by {by}")]
     Skipped { by: &'a str },
+    #[display("undoing")]
     Undoing,
+    #[display("not undone: {reason}")]
     NotUndone { reason: &'a str },
+    #[display("{run} changes the same at {step}")]
     WaitsForRun { run: &'a RunId, step: &'a StepName },
+    #[display("for the precheck of the primary, or the end of a pause")]
     WaitsForPrecheck,
+    #[display("for an operator")]
     WaitsForOperator,
+    #[display("for the probe to be up")]
     WaitsForProbe,
 }
 
-impl fmt::Display for StepDetail<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::Skipped { by } => write!(f, "by {by}"),
-            Self::Undoing => f.write_str("undoing"),
-            Self::NotUndone { reason } => write!(f, "not undone: {reason}"),
-            Self::WaitsForRun { run, step } => write!(f, "{run} changes the same at {step}"),
-            Self::WaitsForPrecheck => f.write_str("for the precheck of the primary, or the end of a pause"),
-            Self::WaitsForOperator => f.write_str("for an operator"),
-            Self::WaitsForProbe => f.write_str("for the probe to be up"),
-        }
-    }
-}

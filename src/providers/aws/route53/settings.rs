@@ -85,16 +85,11 @@ pub(super) struct RecordScope<'p> {
 }
 
 /// A load balancer by the name that its owner gave it.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, derive_more::Display)]
+#[display("load balancer {} in {}", self.name, self.region)]
 pub(super) struct LoadBalancer {
     pub region: String,
     pub name: String,
-}
-
-impl std::fmt::Display for LoadBalancer {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "load balancer {} in {}", self.name, self.region)
-    }
 }
 
 impl Route53UpsertAlias {

@@ -2,7 +2,6 @@
 //! that kept its `archive_command` has put its own there.
 //! <https://www.postgresql.org/docs/current/runtime-config-wal.html#GUC-RECOVERY-TARGET-TIMELINE>
 
-use std::fmt;
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
@@ -14,12 +13,15 @@ use crate::postgres::replication::timeline::{CONTROL_FILE_TIMELINE_QUERY, ancest
 use crate::sdk::clients::Failure;
 use crate::sdk::config::SecretText;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 pub(crate) enum TargetTimeline {
     /// The newest in the archive.
+    #[display("the newest timeline in the archive")]
     Latest,
     /// That of the base backup.
+    #[display("its own timeline")]
     Current,
+    #[display("timeline {_0} of the live server")]
     Number(u32),
 }
 
@@ -30,16 +32,6 @@ impl TargetTimeline {
             Self::Latest => "latest".into(),
             Self::Current => "current".into(),
             Self::Number(timeline) => timeline.to_string(),
-        }
-    }
-}
-
-impl fmt::Display for TargetTimeline {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Latest => f.write_str("the newest timeline in the archive"),
-            Self::Current => f.write_str("its own timeline"),
-            Self::Number(timeline) => write!(f, "timeline {timeline} of the live server"),
         }
     }
 }

@@ -5,7 +5,6 @@
 
 pub(crate) mod release;
 
-use std::fmt;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
@@ -27,18 +26,13 @@ const LIMIT_ATTEMPTS: u32 = 3;
 pub(crate) const PLANNED_LIMITS_KEY: &str = "limits in a run";
 
 /// The minimum and maximum size of an autoscaler.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
+#[display("{}-{}", self.min, self.max)]
 pub struct Bounds {
     /// The minimum.
     pub min: i32,
     /// The maximum.
     pub max: i32,
-}
-
-impl fmt::Display for Bounds {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.min, self.max)
-    }
 }
 
 /// The observed state of an autoscaler.

@@ -37,7 +37,8 @@ const CLIENT_CERTIFICATE_ALERTS: [Alert; 9] = [
 ];
 
 /// The reason that an attempt was not Up, and the side that it is attributed to.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{}: {}", self.kind, self.detail)]
 pub struct ProbeError {
     /// True if the failure is local, so that the target could not be checked.
     pub ours: bool,
@@ -84,12 +85,6 @@ impl From<ProbeError> for ProbeObservation {
         } else {
             Self::down(probe_error.kind, probe_error.detail)
         }
-    }
-}
-
-impl std::fmt::Display for ProbeError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}: {}", self.kind, self.detail)
     }
 }
 

@@ -3,7 +3,6 @@
 //! Only names and addresses are kept. A password's hash is compared by the database's own module, and never leaves it.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -26,12 +25,15 @@ const MAX_CLIENTS: usize = 256;
 const MAX_IDLE_DAYS: i64 = 8;
 
 /// From where a client logs in.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, derive_more::Display)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Origin {
+    #[display("the local socket")]
     Socket,
+    #[display("{_0}")]
     Address(IpAddr),
     /// The server shows a host name in place of the address.
+    #[display("{_0}")]
     Host(String),
 }
 
@@ -42,16 +44,6 @@ impl Origin {
             Self::Socket => true,
             Self::Address(address) => address.is_loopback(),
             Self::Host(_) => false,
-        }
-    }
-}
-
-impl fmt::Display for Origin {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Socket => f.write_str("the local socket"),
-            Self::Address(address) => write!(f, "{address}"),
-            Self::Host(name) => f.write_str(name),
         }
     }
 }

@@ -11,21 +11,13 @@ use miette::{Diagnostic, GraphicalReportHandler, GraphicalTheme, NamedSource};
 pub(super) const MAX_QUOTED: usize = 50;
 
 /// The severity of a diagnostic.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 pub enum Level {
     /// The configuration is rejected.
     Error,
     /// The configuration is accepted but should be reviewed.
     Warning,
-}
-
-impl fmt::Display for Level {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Error => "error",
-            Self::Warning => "warning",
-        })
-    }
 }
 
 /// An error or warning about the configuration.

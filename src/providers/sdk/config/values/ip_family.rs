@@ -1,18 +1,19 @@
 //! The version of the Internet Protocol that a connection uses.
 
-use std::fmt;
 use std::net::IpAddr;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// A version of the Internet Protocol.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema, strum::Display)]
 #[serde(rename_all = "lowercase")]
 pub enum IpFamily {
     /// IPv4 only.
+    #[strum(to_string = "IPv4")]
     Ipv4,
     /// IPv6 only.
+    #[strum(to_string = "IPv6")]
     Ipv6,
 }
 
@@ -23,11 +24,3 @@ impl IpFamily {
     }
 }
 
-impl fmt::Display for IpFamily {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Ipv4 => "IPv4",
-            Self::Ipv6 => "IPv6",
-        })
-    }
-}

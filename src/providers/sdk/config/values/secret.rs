@@ -11,17 +11,21 @@ use crate::sdk::net::url_host::with_host;
 use crate::sdk::sanitize::secrets;
 
 /// Where a secret is. Exactly one of the fields is set.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema, derive_more::Display)]
 #[serde(rename_all = "lowercase")]
 pub enum Secret {
     /// In an environment variable of the daemon; a trailing line break is cut.
+    #[display("env {_0}")]
     Env(String),
     /// In a file; a trailing line break is cut.
+    #[display("file {}", _0.display())]
     File(PathBuf),
     /// In a systemd credential (`LoadCredential=`), found below `$CREDENTIALS_DIRECTORY`.
+    #[display("credential {_0}")]
     Credential(String),
     /// The URL of a target, for one of its servers. It is generated from `[targets]`.
     #[schemars(skip)]
+    #[display("{} at {}", _0.url, _0.host)]
     At(Box<ServerUrl>),
 }
 
@@ -117,17 +121,6 @@ impl Secret {
     }
 }
 
-impl fmt::Display for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Env(name) => write!(f, "env {name}"),
-            Self::File(path) => write!(f, "file {}", path.display()),
-            Self::Credential(name) => write!(f, "credential {name}"),
-            Self::At(server) => write!(f, "{} at {}", server.url, server.host),
-        }
-    }
-}
-
 impl<'de> Deserialize<'de> for Secret {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Visitor;
@@ -163,12 +156,14 @@ impl<'de> Deserialize<'de> for Secret {
 
 /// A text that may hold a secret (an address with a password): written plainly while it holds
 /// none, else by reference.
-#[derive(Clone, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, PartialEq, Eq, Serialize, JsonSchema, derive_more::Display)]
 #[serde(untagged)]
 pub enum SecretText {
     /// In the file as it is. `check` refuses one with a password in it.
+    #[display("{_0}")]
     Plain(String),
     /// Somewhere else.
+    #[display("{_0}")]
     Reference(Secret),
 }
 
@@ -181,15 +176,6 @@ impl SecretText {
         match self {
             Self::Plain(text) => Ok(text.clone()),
             Self::Reference(secret) => secret.read(),
-        }
-    }
-}
-
-impl fmt::Display for SecretText {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Plain(text) => f.write_str(text),
-            Self::Reference(secret) => secret.fmt(f),
         }
     }
 }

@@ -1,6 +1,5 @@
 //! The mark of a daemon, and its text.
 
-use std::fmt;
 
 /// The start of the text of every mark.
 pub(crate) const MARK_PREFIX: &str = "failoverd:";
@@ -8,7 +7,8 @@ pub(crate) const MARK_PREFIX: &str = "failoverd:";
 const MAX_FIELD_CHARS: usize = 30;
 
 /// The mark of a daemon at one moment. Its text needs no escaping in a string literal.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{MARK_PREFIX}{}:{:x}:{}", self.journal, self.heartbeat, self.name)]
 pub(crate) struct Mark {
     /// Equal for daemons that share a journal.
     pub(crate) journal: String,
@@ -30,8 +30,3 @@ impl Mark {
     }
 }
 
-impl fmt::Display for Mark {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{MARK_PREFIX}{}:{:x}:{}", self.journal, self.heartbeat, self.name)
-    }
-}
