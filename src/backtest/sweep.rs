@@ -1,6 +1,5 @@
 //! Parses a sweep into configuration variants: `fall=2..6,interval=1s..10s,confirm_for=10s|30s`.
 
-
 use super::BacktestError;
 use crate::config::raw::{File, Probe};
 use kernel::model::HumanDuration;

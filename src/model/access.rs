@@ -1,6 +1,5 @@
 //! Operator identities and access roles.
 
-
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +7,21 @@ use serde::{Deserialize, Serialize};
 pub use crate::compat::paths::access::*;
 
 /// An access role. Each role includes the permissions of the roles before it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema, strum::Display)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+    strum::Display,
+)]
 #[serde(rename_all = "lowercase")]
 #[schemars(rename = "AccessRole")]
 #[strum(serialize_all = "lowercase")]

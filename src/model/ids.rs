@@ -207,7 +207,21 @@ impl PlanHash {
 }
 
 /// The fencing token: granted once, durable and strictly increasing. 0 means that none has been granted.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema, derive_more::Display)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+    derive_more::Display,
+)]
 #[serde(transparent)]
 #[display("{_0}")]
 pub struct Epoch(pub u64);
@@ -220,7 +234,21 @@ impl Epoch {
 }
 
 /// A leadership term: the store revision at which a member acquired the lease. Strictly increasing within one store.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema, derive_more::Display)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+    derive_more::Display,
+)]
 #[serde(transparent)]
 #[display("{_0}")]
 pub struct Term(pub u64);

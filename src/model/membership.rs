@@ -1,6 +1,5 @@
 //! A daemon's role in a cluster, and the reasons for stepping down.
 
-
 use serde::{Deserialize, Serialize};
 
 use super::{Term, VantageId};
@@ -49,4 +48,3 @@ pub enum StepDownReason {
         why: String,
     },
 }
-

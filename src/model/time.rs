@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use serde_untagged::UntaggedEnumVisitor;
 
 /// A point on the monotonic clock: nanoseconds since an arbitrary start that is fixed for one incarnation of the
 /// daemon. Never compared across restarts.
@@ -231,17 +232,10 @@ impl Serialize for HumanDuration {
 
 impl<'de> Deserialize<'de> for HumanDuration {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Visitor;
-        impl de::Visitor<'_> for Visitor {
-            type Value = HumanDuration;
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a duration with its unit in quotes, for example \"2s\"")
-            }
-            fn visit_str<E: de::Error>(self, text: &str) -> Result<HumanDuration, E> {
-                text.parse().map_err(E::custom)
-            }
-        }
-        deserializer.deserialize_any(Visitor)
+        UntaggedEnumVisitor::new()
+            .expecting("a duration with its unit in quotes, for example \"2s\"")
+            .string(|text| text.parse().map_err(de::Error::custom))
+            .deserialize(deserializer)
     }
 }
 

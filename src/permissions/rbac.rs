@@ -2,10 +2,9 @@
 //! ClusterRole and binding for cluster-wide permissions.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
 use std::path::Path;
 
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 
 use super::{KubernetesGrant, Permissions};
@@ -176,62 +175,23 @@ impl ClusterPermissions {
 
     fn documents(&self) -> Vec<String> {
         let document = |manifest| {
-            let mut text = String::new();
-            write_yaml(&mut text, manifest, 0);
-            text
+            let options = serde_saphyr::ser_options! { compact_list_indent: false };
+            serde_saphyr::to_string_with_options(&WithInlineLists(manifest), options).expect("all JSON is YAML")
         };
         self.manifests.iter().map(document).collect()
     }
 }
 
-/// Writes `value` as YAML. Maps and lists of maps use block style, and ambiguous strings are quoted as in JSON.
-fn write_yaml(text: &mut String, value: &Value, depth: usize) {
-    let indent = "  ".repeat(depth);
-    match value {
-        Value::Object(table) => {
-            for (key, value) in table {
-                match value {
-                    Value::Object(_) => {
-                        let _ = writeln!(text, "{indent}{key}:");
-                        write_yaml(text, value, depth + 1);
-                    }
-                    Value::Array(items) if items.iter().any(Value::is_object) => {
-                        let _ = writeln!(text, "{indent}{key}:");
-                        items.iter().for_each(|item| write_item(text, item, depth + 1));
-                    }
-                    other => {
-                        let _ = writeln!(text, "{indent}{key}: {}", flow_style(other));
-                    }
-                }
-            }
-        }
-        other => {
-            let _ = writeln!(text, "{indent}{}", flow_style(other));
+/// Writes each list of plain values on one line, as Kubernetes' own examples do: `verbs: [get, patch]`.
+struct WithInlineLists<'a>(&'a Value);
+
+impl Serialize for WithInlineLists<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self.0 {
+            Value::Object(table) => serializer.collect_map(table.iter().map(|(key, value)| (key, Self(value)))),
+            Value::Array(items) if items.iter().any(Value::is_object) => serializer.collect_seq(items.iter().map(Self)),
+            Value::Array(items) => serde_saphyr::FlowSeq(items).serialize(serializer),
+            plain => plain.serialize(serializer),
         }
     }
-}
-
-fn write_item(text: &mut String, item: &Value, depth: usize) {
-    let mut inner = String::new();
-    write_yaml(&mut inner, item, depth + 1);
-    // The dash replaces the end of the first line's indentation.
-    let dash = format!("{}- ", "  ".repeat(depth));
-    text.push_str(&dash);
-    text.push_str(inner.get(dash.len()..).unwrap_or_default());
-}
-
-fn flow_style(value: &Value) -> String {
-    match value {
-        Value::Array(items) => format!("[{}]", items.iter().map(flow_style).collect::<Vec<_>>().join(", ")),
-        Value::String(text) if is_plain_scalar(text) => text.clone(),
-        other => other.to_string(),
-    }
-}
-
-/// Returns true if `text` can be written in YAML without quotes.
-fn is_plain_scalar(text: &str) -> bool {
-    let has_safe_chars = text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '/' | '-' | '_'));
-    let starts_with_letter = text.starts_with(|c: char| c.is_ascii_alphabetic());
-    let reserved = ["y", "n", "yes", "no", "on", "off", "true", "false", "null"];
-    starts_with_letter && has_safe_chars && !reserved.iter().any(|reserved| text.eq_ignore_ascii_case(reserved))
 }

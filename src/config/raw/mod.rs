@@ -21,6 +21,7 @@ use std::path::PathBuf;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_untagged::UntaggedEnumVisitor;
 
 use kernel::model::{CauseKind, HumanDuration, Meaning, Mode, OnNoAnswer, Retry, Severity};
 use providers::notify::{Heartbeat, NotifyRoute, Templates};
@@ -495,21 +496,13 @@ pub enum ConditionConfig {
 
 impl<'de> Deserialize<'de> for ConditionConfig {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Visitor;
-        impl<'de> serde::de::Visitor<'de> for Visitor {
-            type Value = ConditionConfig;
-            fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.write_str("a condition: \"api\", \"api is down\", { all = [..] }, { any = [..] } or { at_least = 2, of = [..] }")
-            }
-            fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<ConditionConfig, E> {
-                Ok(ConditionConfig::Text(text.to_owned()))
-            }
-            fn visit_map<A: serde::de::MapAccess<'de>>(self, map: A) -> Result<ConditionConfig, A::Error> {
-                ConditionTable::deserialize(serde::de::value::MapAccessDeserializer::new(map))
-                    .map(|table| ConditionConfig::Table(Box::new(table)))
-            }
-        }
-        deserializer.deserialize_any(Visitor)
+        UntaggedEnumVisitor::new()
+            .expecting(
+                "a condition: \"api\", \"api is down\", { all = [..] }, { any = [..] } or { at_least = 2, of = [..] }",
+            )
+            .string(|text| Ok(Self::Text(text.to_owned())))
+            .map(|table| table.deserialize().map(Self::Table))
+            .deserialize(deserializer)
     }
 }
 

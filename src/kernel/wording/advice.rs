@@ -251,4 +251,3 @@ pub(crate) enum NextStep<'a> {
     #[display("The mode is alert-only")]
     AlertOnly,
 }
-

@@ -79,10 +79,7 @@ fn round_to_seconds(duration: Duration) -> HumanDuration {
 #[derive(Debug, derive_more::Display)]
 pub(crate) enum ExpectedLoss {
     #[display("loses {loss} of writes{}", optional(", where the RPO is ", *rpo, ""))]
-    Predicted {
-        loss: PredictedLoss,
-        rpo: Option<HumanDuration>,
-    },
+    Predicted { loss: PredictedLoss, rpo: Option<HumanDuration> },
     /// The replication is measured, but gives no result now.
     #[display("loses an unknown amount of writes")]
     Unknown,
@@ -97,43 +94,25 @@ pub(crate) enum ExpectedLoss {
 #[derive(Clone, Copy, Debug, derive_more::Display)]
 pub(crate) enum Change<'a> {
     #[display("fence {target}")]
-    Fence {
-        target: &'a str,
-    },
+    Fence { target: &'a str },
     #[display("promote {target}")]
-    Promote {
-        target: &'a str,
-    },
+    Promote { target: &'a str },
     #[display("start {target}")]
-    Start {
-        target: &'a str,
-    },
+    Start { target: &'a str },
     #[display("stop {target}")]
-    Stop {
-        target: &'a str,
-    },
+    Stop { target: &'a str },
     #[display("scale {target}")]
-    Scale {
-        target: &'a str,
-    },
+    Scale { target: &'a str },
     #[display("move traffic ({target})")]
-    Route {
-        target: &'a str,
-    },
+    Route { target: &'a str },
     #[display("{step} ({target})")]
-    Call {
-        step: &'a StepName,
-        target: &'a str,
-    },
+    Call { step: &'a StepName, target: &'a str },
     /// A point of no return that changes nothing itself.
     #[display("step {_0}")]
     Step(&'a StepName),
     /// The rest of a long list. `plan` is the name that `failoverd plan` takes.
     #[display("{count} more, which `failoverd plan {plan}` lists")]
-    Omitted {
-        count: usize,
-        plan: &'a str,
-    },
+    Omitted { count: usize, plan: &'a str },
 }
 
 /// Fewer approvals than are required. The sentence goes on with what the others have to do.

@@ -94,4 +94,3 @@ pub(crate) enum UnusableSource<'a> {
     #[display("{_0} has no recent check")]
     Stale(&'a ProbeName),
 }
-

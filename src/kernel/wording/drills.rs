@@ -108,16 +108,9 @@ pub(crate) enum DrillInterruption<'a> {
 pub(crate) enum DrillFailure<'a> {
     /// `error` is the reason that the journal has for the step.
     #[display("step {step} failed, and the plan continues without it: {error}")]
-    OptionalStepFailed {
-        step: &'a StepName,
-        error: &'a str,
-    },
+    OptionalStepFailed { step: &'a StepName, error: &'a str },
     #[display("it took {took}, and the RTO is {rto}")]
-    TooSlow {
-        took: HumanDuration,
-        rto: HumanDuration,
-    },
+    TooSlow { took: HumanDuration, rto: HumanDuration },
     #[display("the expected outcome is not met: {_0}")]
     OutcomeNotMet(&'a Condition),
 }
-

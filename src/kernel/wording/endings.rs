@@ -148,14 +148,9 @@ pub(crate) enum Closure<'a> {
     #[display("the condition is no longer met: {_0}")]
     ConditionOver(&'a Condition),
     #[display("{service} passes its checks again")]
-    Recovered {
-        service: &'a ServiceName,
-    },
+    Recovered { service: &'a ServiceName },
     #[display("{service} runs in {to} now")]
-    Moved {
-        service: &'a ServiceName,
-        to: RegionName,
-    },
+    Moved { service: &'a ServiceName, to: RegionName },
     /// The service had recovered, and is down again.
     #[display("the service was brought back, and what is down now is a new outage")]
     NewOutage,
@@ -165,4 +160,3 @@ pub(crate) enum Closure<'a> {
     #[display("{SCENARIO_REMOVED}")]
     ScenarioRemoved,
 }
-

@@ -1,6 +1,5 @@
 //! Why a run does not start. Most of these facts are the details that a `Hold` stores as text.
 
-
 use crate::model::{Hold, MaintenanceWindow, ProbeName, RegionName, RunId, ServiceName};
 
 /// The reason that a run does not start.
@@ -145,4 +144,3 @@ pub(crate) enum DependencyObstacle {
     #[display("run {_0} was aborted")]
     RunAborted(RunId),
 }
-

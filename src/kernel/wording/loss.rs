@@ -10,40 +10,24 @@ use crate::model::{Hold, ProbeName, RegionName, RunId};
 #[derive(Clone, Debug, PartialEq, derive_more::Display)]
 pub(crate) enum Incomparable {
     #[display("no `primary` is named for {new} in `replication`")]
-    NoPrimaryNamed {
-        new: ProbeName,
-    },
+    NoPrimaryNamed { new: ProbeName },
     #[display("{old} or {new} is no longer a probe")]
-    ProbeRemoved {
-        old: ProbeName,
-        new: ProbeName,
-    },
+    ProbeRemoved { old: ProbeName, new: ProbeName },
     #[display("{_0} does not answer")]
     NoAnswer(ProbeName),
     #[display("{old} and {new} belong to different clusters")]
-    DifferentClusters {
-        old: ProbeName,
-        new: ProbeName,
-    },
+    DifferentClusters { old: ProbeName, new: ProbeName },
     /// The old primary is a replica whose log is not part of the new primary's.
     #[display("{_0}")]
     OtherLineage(Hold),
     #[display("{old} is a replica, and does not stream")]
-    NotStreaming {
-        old: ProbeName,
-    },
+    NotStreaming { old: ProbeName },
     #[display("{new} does not report where it was promoted: it has restarted since")]
-    PromotionForgotten {
-        new: ProbeName,
-    },
+    PromotionForgotten { new: ProbeName },
     #[display("{old} has gone backwards, and has taken writes since")]
-    WrittenAfterSetback {
-        old: ProbeName,
-    },
+    WrittenAfterSetback { old: ProbeName },
     #[display("{old} reports no position")]
-    NoPosition {
-        old: ProbeName,
-    },
+    NoPosition { old: ProbeName },
 }
 
 /// What the steps of a reprotect found in the region that they overwrote.

@@ -1,6 +1,5 @@
 //! What the probes show about a service's standby and its record, and why a switchover does not start.
 
-
 use super::conflicts::UnsafeSource;
 use super::guards::NotAdmitted;
 use crate::model::{RegionName, ScenarioName, ServiceName};

@@ -64,10 +64,7 @@ pub(crate) enum Skip<'a> {
     #[display("the plan: {_0} uses the same database, which moves once both allow it")]
     UsedByOther(ServiceName),
     #[display("the plan: it is for {only_in} runs, and this one is {kind}")]
-    OtherKindOfRun {
-        only_in: RunKind,
-        kind: RunKind,
-    },
+    OtherKindOfRun { only_in: RunKind, kind: RunKind },
     #[display("the plan: its `when` is not met: {_0}")]
     ConditionNotMet(&'a StepGuard),
     /// The move has recovered, and must end before its remaining steps.
@@ -75,36 +72,21 @@ pub(crate) enum Skip<'a> {
     RunDismissed(&'a AbortCause),
     /// The check of the router protects nobody.
     #[display("{DAEMON_ACTOR}: {active} serves no clients, so a fence cuts nobody off")]
-    NoClients {
-        active: &'a RegionName,
-    },
+    NoClients { active: &'a RegionName },
 }
 
 /// Why the server or the region that a step was loaded for is not the right one now.
 #[derive(Debug, derive_more::Display)]
 pub(crate) enum WrongServer {
     #[display("{service} has left {region} since this run started")]
-    ServiceHasLeft {
-        service: ServiceName,
-        region: RegionName,
-    },
+    ServiceHasLeft { service: ServiceName, region: RegionName },
     #[display("run {run} is moving {service} away from {region}")]
-    ServiceIsLeaving {
-        service: ServiceName,
-        region: RegionName,
-        run: RunId,
-    },
+    ServiceIsLeaving { service: ServiceName, region: RegionName, run: RunId },
     #[display("run {run} has changed {role} to {address} since this run started")]
-    RoleChanged {
-        role: TargetRole,
-        address: String,
-        run: RunId,
-    },
+    RoleChanged { role: TargetRole, address: String, run: RunId },
     /// This earlier step would have given the server its role.
     #[display("step {step} is not done, so the server that this step names has not taken over")]
-    NotTakenOver {
-        step: StepName,
-    },
+    NotTakenOver { step: StepName },
 }
 
 /// Why a step gets no further.
@@ -215,14 +197,10 @@ pub(crate) enum CallFailure<'a> {
     #[display("the drill was suspended during the call")]
     DrillSuspended,
     #[display("not permitted: {error}")]
-    NotPermitted {
-        error: &'a str,
-    },
+    NotPermitted { error: &'a str },
     /// The change remains after the last attempt to undo it.
     #[display("it is still in effect: {evidence}")]
-    StillInEffect {
-        evidence: &'a str,
-    },
+    StillInEffect { evidence: &'a str },
 }
 
 /// The values of a plan's parameters, by name, that an action has rejected.

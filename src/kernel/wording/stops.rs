@@ -71,4 +71,3 @@ pub(crate) enum Resumption {
     #[display("its target answers again")]
     TargetAnswers,
 }
-

@@ -2,7 +2,6 @@
 //!
 //! Checkpoints store these lines, and reports recognize them by their text.
 
-
 use super::headline::{join, optional};
 use crate::model::{DutyName, HumanDuration, Stage};
 
@@ -21,7 +20,6 @@ pub(crate) enum NotificationLine<'a> {
     FollowUps { names: &'a [&'a str] },
     #[display("follow-up {duty}: reminder sent")]
     FollowUpReminded { duty: &'a DutyName },
-    #[display("follow-up {duty} done by {by}{}", optional(": ", note, ""))]
+    #[display("follow-up {duty} done by {by}{}", optional(": ", *note, ""))]
     FollowUpDone { duty: &'a DutyName, by: &'a str, note: Option<&'a str> },
 }
-

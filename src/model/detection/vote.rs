@@ -1,6 +1,5 @@
 //! Votes and verdicts.
 
-
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -133,4 +132,3 @@ pub enum Inconclusive {
     #[strum(to_string = "tilt: clock jumped or loop stalled")]
     Tilt,
 }
-

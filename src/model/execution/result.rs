@@ -1,6 +1,5 @@
 //! How a step or a run has ended.
 
-
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -42,4 +41,3 @@ pub enum RunResult {
     /// The run was aborted before its point of no return, and all reversible steps were undone.
     Aborted,
 }
-

@@ -1,7 +1,6 @@
 //! Marks the steps that bring a region in line with its role, such as by giving it its size, so that the daemon can
 //! repeat them outside their plan.
 
-
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -96,4 +95,3 @@ impl AdjustmentKind {
         Adjustment { change: self, region: region.clone() }
     }
 }
-

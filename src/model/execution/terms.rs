@@ -181,4 +181,3 @@ pub enum StepEndKind {
     #[display("was left out")]
     Skipped,
 }
-

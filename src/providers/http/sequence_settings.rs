@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_json::Value;
+use serde_untagged::UntaggedEnumVisitor;
 
 use super::expect::status_list;
 use crate::sdk::config::diagnostics::report::Report;
@@ -134,37 +135,35 @@ impl fmt::Debug for StepText {
     }
 }
 
+impl StepText {
+    fn from_table<'de, A: de::MapAccess<'de>>(mut table: A) -> Result<Self, A::Error> {
+        let key: Option<String> = table.next_key()?;
+        let text = match key.as_deref() {
+            Some("env") => Self::Secret(Secret::Env(table.next_value()?)),
+            Some("file") => Self::Secret(Secret::File(table.next_value()?)),
+            Some("credential") => Self::Secret(Secret::Credential(table.next_value()?)),
+            Some("taken") => Self::Taken { taken: table.next_value()? },
+            Some("join") => Self::Join { join: table.next_value()? },
+            Some(other) => return Err(de::Error::unknown_field(other, &REFERENCE_KEYS)),
+            None => return Err(de::Error::custom("expected one of env, file, credential, taken, join")),
+        };
+        match table.next_key::<String>()? {
+            Some(extra_key) => Err(de::Error::custom(format!("`{extra_key}` is one too many: a value has one source"))),
+            None => Ok(text),
+        }
+    }
+}
+
 impl<'de> Deserialize<'de> for StepText {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Visitor;
-        impl<'de> de::Visitor<'de> for Visitor {
-            type Value = StepText;
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a text without a secret, { env = \"NAME\" }, { file = \"/path\" }, { credential = \"name\" }, { taken = \"NAME\" } or { join = [..] }")
-            }
-            fn visit_str<E: de::Error>(self, text: &str) -> Result<StepText, E> {
-                Ok(StepText::Plain(text.to_owned()))
-            }
-            fn visit_map<A: de::MapAccess<'de>>(self, mut map: A) -> Result<StepText, A::Error> {
-                let key: Option<String> = map.next_key()?;
-                let text = match key.as_deref() {
-                    Some("env") => StepText::Secret(Secret::Env(map.next_value()?)),
-                    Some("file") => StepText::Secret(Secret::File(map.next_value()?)),
-                    Some("credential") => StepText::Secret(Secret::Credential(map.next_value()?)),
-                    Some("taken") => StepText::Taken { taken: map.next_value()? },
-                    Some("join") => StepText::Join { join: map.next_value()? },
-                    Some(other) => return Err(de::Error::unknown_field(other, &REFERENCE_KEYS)),
-                    None => return Err(de::Error::custom("expected one of env, file, credential, taken, join")),
-                };
-                match map.next_key::<String>()? {
-                    Some(extra_key) => {
-                        Err(de::Error::custom(format!("`{extra_key}` is one too many: a value has one source")))
-                    }
-                    None => Ok(text),
-                }
-            }
-        }
-        deserializer.deserialize_any(Visitor)
+        UntaggedEnumVisitor::new()
+            .expecting(
+                "a text without a secret, { env = \"NAME\" }, { file = \"/path\" }, \
+                 { credential = \"name\" }, { taken = \"NAME\" } or { join = [..] }",
+            )
+            .string(|text| Ok(Self::Plain(text.to_owned())))
+            .map(|table| Self::from_table(table))
+            .deserialize(deserializer)
     }
 }
 

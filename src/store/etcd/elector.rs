@@ -139,10 +139,7 @@ enum ElectionError {
         "the journal is of schema {journal}, and this version ({}) reads {supported}: upgrade this member",
         env!("CARGO_PKG_VERSION")
     )]
-    Schema {
-        journal: u32,
-        supported: u32,
-    },
+    Schema { journal: u32, supported: u32 },
     /// The journal in etcd may not be the one that the members wrote.
     #[display("{_0}")]
     Unproven(UnverifiedJournal),

@@ -1,6 +1,5 @@
 //! The five claims that make up a service's protection, each with its evidence.
 
-
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -1,6 +1,5 @@
 //! Replies about tokens, sessions and the two-person rule.
 
-
 use super::reply::{AnswerFact, RefusalFact};
 use crate::model::RefusalCode::{BadText, BadTime, Guard, NotNow};
 use crate::model::access::Role;
@@ -98,7 +97,7 @@ pub(crate) enum AccessAnswer<'a> {
     #[display(
         "not done yet: {confirmed} of {required} approvers have confirmed ({names}): {missing} to type \
          `{command}` within 10 minutes",
-        missing = format_missing_approvers((required as usize).saturating_sub(confirmed))
+        missing = format_missing_approvers((*required as usize).saturating_sub(*confirmed))
     )]
     NeedsMoreApprovers { confirmed: usize, required: u32, names: &'a str, command: &'a str },
 }
@@ -134,4 +133,3 @@ pub(crate) enum AutonomyIncrease<'a> {
     #[display("the token is for an approver")]
     ApproverToken,
 }
-

@@ -1,6 +1,5 @@
 //! Replies to the commands that declare, acknowledge, close and grade incidents, and complete their follow-ups.
 
-
 use super::reply::{AnswerFact, RefusalFact};
 use crate::model::RefusalCode::{BadNote, BadText, BadTime, NotFound, NotNow};
 use crate::model::text::NoteTooLong;
@@ -61,7 +60,7 @@ impl RefusalFact for IncidentRefusal<'_> {
 /// The result of a command on an incident.
 #[derive(Clone, Copy, Debug, derive_more::Display)]
 pub(crate) enum IncidentAnswer<'a> {
-    #[display("{event} acknowledged: {incidents} incident{}", if incidents == 1 { "" } else { "s" })]
+    #[display("{event} acknowledged: {incidents} incident{}", if *incidents == 1 { "" } else { "s" })]
     EventAcknowledged { event: &'a EventName, incidents: usize },
     #[display("{event} is already acknowledged")]
     EventAlreadyAcknowledged { event: &'a EventName },
@@ -76,11 +75,10 @@ pub(crate) enum IncidentAnswer<'a> {
     Acknowledged { incident: &'a IncidentId },
     #[display("already acknowledged by {by}")]
     AlreadyAcknowledged { by: &'a str },
-    #[display("{incident} is graded {grade}{}", optional(" in place of ", previous, ""))]
+    #[display("{incident} is graded {grade}{}", optional(" in place of ", *previous, ""))]
     Graded { incident: &'a IncidentId, grade: Grade, previous: Option<Grade> },
     #[display("follow-up {duty} of {incident} is done")]
     FollowUpDone { incident: &'a IncidentId, duty: &'a DutyName },
 }
 
 impl AnswerFact for IncidentAnswer<'_> {}
-

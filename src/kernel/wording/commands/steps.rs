@@ -1,6 +1,5 @@
 //! Replies to the commands that retry, skip, approve or complete steps.
 
-
 use super::reply::{AnswerFact, RefusalFact};
 use crate::model::RefusalCode::{Guard, NotNow};
 use crate::model::{RefusalCode, RunId, StepName};
@@ -59,9 +58,9 @@ pub(crate) enum StepAnswer<'a> {
     TaskDone { run: &'a RunId, step: &'a StepName },
     #[display("step {step} continues; its guard is overruled")]
     GuardOverruled { step: &'a StepName },
-    #[display("{}", batch.describe(done))]
+    #[display("{}", batch.describe(*done))]
     BatchDone { batch: Batch, done: usize },
-    #[display("{}; {refused} refused, the first because {first}", batch.describe(done))]
+    #[display("{}; {refused} refused, the first because {first}", batch.describe(*done))]
     BatchPartlyDone { batch: Batch, done: usize, refused: usize, first: &'a dyn Worded },
 }
 

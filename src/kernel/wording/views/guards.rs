@@ -1,12 +1,11 @@
 //! What `failoverd explain` says about a guard that does not block.
 
-
 use crate::model::response::guard_name::GuardName;
 
 /// The state of a guard that has no hold to show.
 #[derive(Clone, Copy, Debug, derive_more::Display)]
 pub(crate) enum GuardDetail<'a> {
-    #[display("{}", passed_check(guard))]
+    #[display("{}", passed_check(*guard))]
     Passed { guard: GuardName },
     #[display("does not apply: {why}")]
     NotApplicable { why: NothingToCheck },

@@ -114,4 +114,3 @@ pub(crate) enum CommitHang<'a> {
     #[display("commits on {probe} wait for a synchronous standby")]
     SynchronousStandby { probe: &'a ProbeName },
 }
-

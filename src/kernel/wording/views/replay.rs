@@ -1,6 +1,5 @@
 //! What a replay says about a recording.
 
-
 use crate::wording::worded::Worded;
 
 /// A side of a difference that is not a plain effect, or the reason that a recording cannot be read.
@@ -17,4 +16,3 @@ pub(crate) enum ReplayText<'a> {
     #[display("there is no valid frame at byte {start}: {error}")]
     InvalidFrame { start: usize, error: &'a dyn Worded },
 }
-

@@ -1,6 +1,5 @@
 //! The target and the detail of a step in the view of a run.
 
-
 use crate::model::{HumanDuration, ProbeName, RunId, StepName};
 
 /// What a step without an action works on.
@@ -8,7 +7,7 @@ use crate::model::{HumanDuration, ProbeName, RunId, StepName};
 pub(crate) enum StepTarget<'a> {
     #[display("evaluates its condition for the steps that follow")]
     Condition,
-    #[display("{count} step{}", if count == 1 { "" } else { "s" })]
+    #[display("{count} step{}", if *count == 1 { "" } else { "s" })]
     AllSteps { count: usize },
     #[display("{minimum} of {count} steps")]
     SomeSteps { minimum: usize, count: usize },
@@ -34,4 +33,3 @@ pub(crate) enum StepDetail<'a> {
     #[display("for the probe to be up")]
     WaitsForProbe,
 }
-

@@ -10,9 +10,8 @@ use crate::model::{HumanDuration, RunId, ServiceName};
 pub(crate) enum SummaryLine<'a> {
     #[display("and {count} more: `failoverd services`")]
     More { count: usize },
-    #[display("{service}: back after {}", format_span(downtime))]
+    #[display("{service}: back after {}", format_span(*downtime))]
     Back { service: &'a ServiceName, downtime: Duration },
-    #[display("{service}: back after {} (RTO {rto}, run {run})", format_span(downtime))]
+    #[display("{service}: back after {} (RTO {rto}, run {run})", format_span(*downtime))]
     BackByRun { service: &'a ServiceName, downtime: Duration, rto: HumanDuration, run: &'a RunId },
 }
-

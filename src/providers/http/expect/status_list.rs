@@ -1,10 +1,11 @@
 //! Reads and writes a list of status codes that may contain ranges.
 
-use std::fmt;
 use std::ops::RangeInclusive;
 
 use schemars::JsonSchema;
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use serde::de::{self, Unexpected};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_untagged::UntaggedEnumVisitor;
 
 /// Shorter runs of codes are written one by one, so that the hash of a plain list does not depend on its values.
 const MIN_WRITTEN_RANGE: usize = 50;
@@ -23,24 +24,15 @@ struct ParsedRange(RangeInclusive<u16>);
 
 impl<'de> Deserialize<'de> for ParsedRange {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Visitor;
-        impl de::Visitor<'_> for Visitor {
-            type Value = ParsedRange;
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a status from 100 to 599, or a range such as \"200-399\" or \"2xx\"")
-            }
-            fn visit_i64<E: de::Error>(self, code: i64) -> Result<ParsedRange, E> {
-                let code = u16::try_from(code).map_err(|_| E::invalid_value(de::Unexpected::Signed(code), &self))?;
-                Ok(ParsedRange(code..=code))
-            }
-            fn visit_u64<E: de::Error>(self, code: u64) -> Result<ParsedRange, E> {
-                self.visit_i64(i64::try_from(code).unwrap_or(i64::MAX))
-            }
-            fn visit_str<E: de::Error>(self, text: &str) -> Result<ParsedRange, E> {
-                parse_range(text).map(ParsedRange).ok_or_else(|| E::invalid_value(de::Unexpected::Str(text), &self))
-            }
-        }
-        deserializer.deserialize_any(Visitor)
+        const EXPECTED: &str = "a status from 100 to 599, or a range such as \"200-399\" or \"2xx\"";
+        let invalid = |value: Unexpected<'_>| de::Error::invalid_value(value, &EXPECTED);
+        UntaggedEnumVisitor::new()
+            .expecting(EXPECTED)
+            .i64(|code| {
+                u16::try_from(code).map(|code| Self(code..=code)).map_err(|_| invalid(Unexpected::Signed(code)))
+            })
+            .string(|text| parse_range(text).map(Self).ok_or_else(|| invalid(Unexpected::Str(text))))
+            .deserialize(deserializer)
     }
 }
 

@@ -4,9 +4,9 @@ use std::fmt;
 use std::path::PathBuf;
 
 use schemars::JsonSchema;
-use serde::de::value::MapAccessDeserializer;
-use serde::de::{Error, IntoDeserializer, MapAccess, Visitor};
+use serde::de::{Error, IntoDeserializer};
 use serde::{Deserialize, Deserializer, Serialize};
+use serde_untagged::UntaggedEnumVisitor;
 
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
@@ -113,30 +113,17 @@ impl fmt::Display for Count {
 // Not derived, because an untagged enum's error does not name the invalid key or value.
 impl<'de> Deserialize<'de> for Count {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(CountVisitor)
+        UntaggedEnumVisitor::new()
+            .expecting("u32")
+            .i64(|count| u32::deserialize(count.into_deserializer()).map(Self::Fixed))
+            .map(|table| Self::from_table(table.deserialize()?))
+            .deserialize(deserializer)
     }
 }
 
-struct CountVisitor;
-
-impl<'de> Visitor<'de> for CountVisitor {
-    type Value = Count;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("u32")
-    }
-
-    fn visit_u64<E: Error>(self, count: u64) -> Result<Count, E> {
-        u32::deserialize(count.into_deserializer()).map(Count::Fixed)
-    }
-
-    fn visit_i64<E: Error>(self, count: i64) -> Result<Count, E> {
-        u32::deserialize(count.into_deserializer()).map(Count::Fixed)
-    }
-
-    fn visit_map<M: MapAccess<'de>>(self, table: M) -> Result<Count, M::Error> {
-        let CountTable { like, percent, name, at_least, kubeconfig, both_ways, of, autoscaled_from } =
-            Deserialize::deserialize(MapAccessDeserializer::new(table))?;
+impl Count {
+    fn from_table<E: Error>(table: CountTable) -> Result<Self, E> {
+        let CountTable { like, percent, name, at_least, kubeconfig, both_ways, of, autoscaled_from } = table;
         let has_keys_of_like = name.is_some() || at_least.is_some() || kubeconfig.is_some() || both_ways;
         match (like, of, autoscaled_from) {
             (Some(like), None, None) => {

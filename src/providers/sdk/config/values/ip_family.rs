@@ -23,4 +23,3 @@ impl IpFamily {
         address.is_ipv4() == (self == Self::Ipv4)
     }
 }
-

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, de};
+use serde_untagged::UntaggedEnumVisitor;
 
 use crate::sdk::config::text_file;
 use crate::sdk::net::url_host::with_host;
@@ -121,36 +122,37 @@ impl Secret {
     }
 }
 
+impl Secret {
+    fn from_table<'de, A: de::MapAccess<'de>>(mut table: A) -> Result<Self, A::Error> {
+        let key: Option<String> = table.next_key()?;
+        let secret = match key.as_deref() {
+            Some("env") => Self::Env(table.next_value()?),
+            Some("file") => Self::File(table.next_value()?),
+            Some("credential") => Self::Credential(table.next_value()?),
+            Some("at") => Self::At(table.next_value()?),
+            Some(other) => return Err(de::Error::unknown_field(other, &["env", "file", "credential"])),
+            None => return Err(de::Error::custom("expected one of env, file, credential")),
+        };
+        if let Some(extra_key) = table.next_key::<String>()? {
+            return Err(de::Error::custom(format!("`{extra_key}` is one too many: a secret is in one place")));
+        }
+        Ok(secret)
+    }
+}
+
 impl<'de> Deserialize<'de> for Secret {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Visitor;
-        impl<'de> de::Visitor<'de> for Visitor {
-            type Value = Secret;
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("where the secret is: { env = \"NAME\" }, { file = \"/path\" } or { credential = \"name\" }; secrets are never written into the configuration")
-            }
-            fn visit_str<E: de::Error>(self, text: &str) -> Result<Secret, E> {
+        const EXPECTED: &str = "where the secret is: { env = \"NAME\" }, { file = \"/path\" } or \
+            { credential = \"name\" }; secrets are never written into the configuration";
+        UntaggedEnumVisitor::new()
+            .expecting(EXPECTED)
+            .string(|text| {
                 // Register the value so that no diagnostic repeats it.
                 secrets::register(&format!("written plainly: {text}"), text);
-                Err(E::invalid_type(de::Unexpected::Other("a secret that is written plainly"), &self))
-            }
-            fn visit_map<A: de::MapAccess<'de>>(self, mut map: A) -> Result<Secret, A::Error> {
-                let key: Option<String> = map.next_key()?;
-                let secret = match key.as_deref() {
-                    Some("env") => Secret::Env(map.next_value()?),
-                    Some("file") => Secret::File(map.next_value()?),
-                    Some("credential") => Secret::Credential(map.next_value()?),
-                    Some("at") => Secret::At(map.next_value()?),
-                    Some(other) => return Err(de::Error::unknown_field(other, &["env", "file", "credential"])),
-                    None => return Err(de::Error::custom("expected one of env, file, credential")),
-                };
-                if let Some(extra_key) = map.next_key::<String>()? {
-                    return Err(de::Error::custom(format!("`{extra_key}` is one too many: a secret is in one place")));
-                }
-                Ok(secret)
-            }
-        }
-        deserializer.deserialize_any(Visitor)
+                Err(de::Error::invalid_type(de::Unexpected::Other("a secret that is written plainly"), &EXPECTED))
+            })
+            .map(|table| Self::from_table(table))
+            .deserialize(deserializer)
     }
 }
 
@@ -188,20 +190,14 @@ impl fmt::Debug for SecretText {
 
 impl<'de> Deserialize<'de> for SecretText {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Visitor;
-        impl<'de> de::Visitor<'de> for Visitor {
-            type Value = SecretText;
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a text without a secret, or where it is: { env = \"NAME\" }, { file = \"/path\" } or { credential = \"name\" }")
-            }
-            fn visit_str<E: de::Error>(self, text: &str) -> Result<SecretText, E> {
-                Ok(SecretText::Plain(text.to_owned()))
-            }
-            fn visit_map<A: de::MapAccess<'de>>(self, map: A) -> Result<SecretText, A::Error> {
-                Secret::deserialize(de::value::MapAccessDeserializer::new(map)).map(SecretText::Reference)
-            }
-        }
-        deserializer.deserialize_any(Visitor)
+        UntaggedEnumVisitor::new()
+            .expecting(
+                "a text without a secret, or where it is: { env = \"NAME\" }, { file = \"/path\" } or \
+                 { credential = \"name\" }",
+            )
+            .string(|text| Ok(Self::Plain(text.to_owned())))
+            .map(|table| Secret::from_table(table).map(Self::Reference))
+            .deserialize(deserializer)
     }
 }
 

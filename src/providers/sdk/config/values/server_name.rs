@@ -5,6 +5,7 @@ use std::path::{Path as FilePath, PathBuf};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, de};
+use serde_untagged::UntaggedEnumVisitor;
 use url::Url;
 
 use super::secret::Secret;
@@ -133,26 +134,16 @@ pub fn validate_url_file(report: &mut Report<'_>, path: &Path, file: &FilePath) 
 
 impl<'de> Deserialize<'de> for ServerName {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Visitor;
-        impl<'de> de::Visitor<'de> for Visitor {
-            type Value = ServerName;
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a name in quotes, or { address = \"/path of a file with a URL\" }")
-            }
-            fn visit_str<E: de::Error>(self, text: &str) -> Result<ServerName, E> {
-                Ok(ServerName::Written(text.to_owned()))
-            }
-            fn visit_map<A: de::MapAccess<'de>>(self, map: A) -> Result<ServerName, A::Error> {
-                #[derive(Deserialize)]
-                #[serde(deny_unknown_fields)]
-                struct UrlFile {
-                    address: PathBuf,
-                }
-                let UrlFile { address } = UrlFile::deserialize(de::value::MapAccessDeserializer::new(map))?;
-                Ok(ServerName::Behind { address })
-            }
+        #[derive(Deserialize)]
+        #[serde(deny_unknown_fields)]
+        struct UrlFile {
+            address: PathBuf,
         }
-        deserializer.deserialize_any(Visitor)
+        UntaggedEnumVisitor::new()
+            .expecting("a name in quotes, or { address = \"/path of a file with a URL\" }")
+            .string(|text| Ok(Self::Written(text.to_owned())))
+            .map(|table| table.deserialize().map(|UrlFile { address }| Self::Behind { address }))
+            .deserialize(deserializer)
     }
 }
 

@@ -1,6 +1,5 @@
 //! The mark of a daemon, and its text.
 
-
 /// The start of the text of every mark.
 pub(crate) const MARK_PREFIX: &str = "failoverd:";
 /// PostgreSQL truncates `application_name` to 63 bytes.
@@ -29,4 +28,3 @@ impl Mark {
         Some(Self::new(fields.next()?, u128::from_str_radix(fields.next()?, 16).ok()?, fields.next()?))
     }
 }
-
