@@ -31,7 +31,8 @@ const BANNED_IN_KERNEL: [(&[&str], &str); 4] = [
 ];
 
 /// The kernel may depend only on crates that do no I/O.
-const KERNEL_DEPENDENCIES: &str = "base64 cronexpr derive_more failoverd-model jiff lz4_flex minijinja petgraph rustc-hash schemars serde serde-untagged serde_json serde_with sha2 strum thiserror";
+const KERNEL_DEPENDENCIES: &str = "base64 cronexpr derive_more failoverd-model jiff lz4_flex minijinja petgraph \
+    rustc-hash schemars serde serde-untagged serde_json serde_with sha2 strum thiserror";
 
 #[track_caller]
 fn assert_none(message: &str, violations: impl IntoIterator<Item = String>) {

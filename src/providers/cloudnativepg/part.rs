@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::Verb;
 use super::settings::{DEFAULT_SMART_SHUTDOWN, PROMOTION_TIME};
 use crate::sdk::config::SecretText;
-use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage, hours, minutes, seconds};
+use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage, handover_steps, hours, minutes, seconds};
 use model::HumanDuration;
 
 /// A CloudNativePG cluster in each region, in a distributed topology with streaming replication: the primary cluster in
@@ -69,19 +69,16 @@ impl Part for CloudnativepgPart {
         let (from, to) = (change.from, change.to);
         let (old, new) = (cluster(from, json!({})), cluster(to, json!({})));
         let step = |name, verb, parameters, timeout| PartStep::of(name, verb, parameters).timeout(timeout);
-        let fence = |timeout| step("fence", Verb::Fence, cluster(from, json!({ "url": from.settings.url })), timeout);
+        let fence = PartStep::of("fence", Verb::Fence, cluster(from, json!({ "url": from.settings.url })));
+        let catch_up = json!({ "url": to.settings.url, "source": from.settings.url });
+        let catch_up = PartStep::of("catch-up", crate::postgres::Verb::CatchUp, catch_up);
         match (stage, change.purpose) {
-            (Stage::CatchUp, _) => {
-                let catch_up = json!({ "url": to.settings.url, "source": from.settings.url });
-                vec![PartStep::of("catch-up", crate::postgres::Verb::CatchUp, catch_up).timeout(minutes(5))]
-            }
             // The promotion waits for this step, and the API server is probably gone.
-            (Stage::Fence, Purpose::Failover) => vec![fence(seconds(5))],
+            (Stage::Fence, Purpose::Failover) => vec![fence.timeout(seconds(5))],
             (Stage::Fence, Purpose::Switchover) => vec![
                 step("demote", Verb::Demote, cluster(from, json!({ "successor": new })), minutes(10)),
                 step("last-write", Verb::CatchUp, json!({ "url": to.settings.url, "demoted": old }), minutes(2)),
             ],
-            (Stage::Fence, _) => vec![fence(minutes(10))],
             (Stage::Promote, purpose) => {
                 let demoted = (purpose == Purpose::Switchover).then_some(old);
                 let promote = json!({ "url": to.settings.url, "demoted": demoted, "service": change.qualified_name() });
@@ -104,7 +101,7 @@ impl Part for CloudnativepgPart {
                 });
                 vec![step("rejoin", Verb::Rejoin, cluster(from, rejoin), hours(24))]
             }
-            _ => Vec::new(),
+            _ => handover_steps(stage, change.purpose, fence, catch_up),
         }
     }
 }

@@ -9,7 +9,9 @@ use serde_json::{Value, json};
 use super::Verb;
 use super::settings::MysqlReplication;
 use crate::sdk::config::SecretText;
-use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage, hours, minutes, seconds, wait_for_clients};
+use crate::sdk::part::{
+    Change, Part, PartStep, Site, Stage, handover_steps, hours, minutes, seconds, wait_for_clients,
+};
 
 /// Ends the sessions of clients, on a server that takes no writes.
 const DISCONNECT: &str = "KILL SELECT ID FROM information_schema.PROCESSLIST WHERE @@GLOBAL.read_only \
@@ -51,25 +53,17 @@ impl Part for MysqlPart {
     fn steps(stage: Stage, change: &Change<'_, Self>) -> Vec<PartStep> {
         let (from, to) = (change.from.settings, change.to.settings);
         let step = |name, verb, parameters, timeout| PartStep::of(name, verb, parameters).timeout(timeout);
-        let fence = |timeout| {
-            let fence = json!({ "url": from.url, "starts_read_only": from.starts_read_only, "ca_file": from.ca_file });
-            step("fence", Verb::Fence, fence, timeout)
-        };
-        let catch_up = |name, timeout| {
-            step(name, Verb::CatchUp, json!({ "url": to.url, "source": from.url, "ca_file": to.ca_file }), timeout)
-        };
-        match (stage, change.purpose) {
-            (Stage::CatchUp, _) => vec![catch_up("catch-up", minutes(5))],
-            // The promotion waits for this step, and the server is probably gone.
-            (Stage::Fence, Purpose::Failover) => vec![fence(seconds(2))],
-            (Stage::Fence, Purpose::Switchover) => vec![fence(seconds(10)), catch_up("last-write", seconds(10))],
-            (Stage::Fence, _) => vec![fence(minutes(10))],
-            (Stage::Promote, _) => {
+        let fence = json!({ "url": from.url, "starts_read_only": from.starts_read_only, "ca_file": from.ca_file });
+        let fence = PartStep::of("fence", Verb::Fence, fence);
+        let catch_up = json!({ "url": to.url, "source": from.url, "ca_file": to.ca_file });
+        let catch_up = PartStep::of("catch-up", Verb::CatchUp, catch_up);
+        match stage {
+            Stage::Promote => {
                 let service = change.qualified_name();
                 let promote = json!({ "url": to.url, "source": from.url, "service": service, "ca_file": to.ca_file });
                 vec![step("promote", Verb::Promote, promote, minutes(30))]
             }
-            (Stage::Rejoin, _) => {
+            Stage::Rejoin => {
                 let rejoin = json!({
                     "url": from.url,
                     "source": to.url,
@@ -80,7 +74,7 @@ impl Part for MysqlPart {
                 });
                 vec![step("rejoin", Verb::Rejoin, rejoin, hours(24))]
             }
-            (Stage::Shrink, _) => {
+            Stage::Shrink => {
                 let disconnect = json!({ "url": from.url, "ca_file": from.ca_file, "statement": DISCONNECT });
                 let writers =
                     json!({ "url": from.url, "ca_file": from.ca_file, "statement": HAS_REFUSED, "expect": "0" });
@@ -90,7 +84,7 @@ impl Part for MysqlPart {
                     step("no-writers", Verb::Query, writers, seconds(2)),
                 ]
             }
-            _ => Vec::new(),
+            _ => handover_steps(stage, change.purpose, fence, catch_up),
         }
     }
 }

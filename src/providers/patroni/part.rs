@@ -7,7 +7,7 @@ use super::client::config::slot_name;
 use super::settings::PatroniCluster;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
-use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage, hours, minutes, seconds};
+use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage, handover_steps, hours, minutes, seconds};
 
 impl Part for PatroniCluster {
     fn probe(site: &Site<'_, Self>) -> Option<Value> {
@@ -29,22 +29,19 @@ impl Part for PatroniCluster {
     fn steps(stage: Stage, change: &Change<'_, Self>) -> Vec<PartStep> {
         let (from, to) = (change.from.settings, change.to.settings);
         let step = |name, verb, parameters, timeout| PartStep::of(name, verb, parameters).timeout(timeout);
-        let catch_up = |name, timeout| step(name, Verb::CatchUp, json!({ "cluster": to, "source": from }), timeout);
-        let fence = |name, demote: bool, timeout| {
-            step(name, Verb::Fence, json!({ "cluster": from, "demote": demote }), timeout)
-        };
+        let catch_up = PartStep::of("catch-up", Verb::CatchUp, json!({ "cluster": to, "source": from }));
+        let stop_writes = PartStep::of("fence", Verb::Fence, json!({ "cluster": from, "demote": false }));
+        let demote = PartStep::of("fence", Verb::Fence, json!({ "cluster": from, "demote": true }));
         match (stage, change.purpose) {
-            (Stage::CatchUp, _) => vec![catch_up("catch-up", minutes(5))],
             // The promotion waits for this step, and the cluster is probably gone.
-            (Stage::Fence, Purpose::Failover) => vec![fence("fence", false, seconds(4))],
+            (Stage::Fence, Purpose::Failover) => vec![stop_writes.timeout(seconds(4))],
             // Patroni 3 demotes with an immediate shutdown, which does not send the remaining WAL.
             (Stage::Fence, Purpose::Switchover) => vec![
-                fence("fence", false, seconds(30)),
-                catch_up("last-write", seconds(30)),
-                fence("demote", true, minutes(2)),
-                catch_up("last-commit", seconds(30)),
+                stop_writes.timeout(seconds(30)),
+                catch_up.clone().named("last-write").timeout(seconds(30)),
+                demote.named("demote").timeout(minutes(2)),
+                catch_up.named("last-commit").timeout(seconds(30)),
             ],
-            (Stage::Fence, _) => vec![fence("fence", true, minutes(10))],
             (Stage::Promote, _) => {
                 let promote = json!({
                     "cluster": to,
@@ -59,7 +56,7 @@ impl Part for PatroniCluster {
                 let rejoin = json!({ "cluster": from, "source": to, "slot": slot, "discard": { "param": "discard" } });
                 vec![step("rejoin", Verb::Rejoin, rejoin, hours(24))]
             }
-            _ => Vec::new(),
+            _ => handover_steps(stage, change.purpose, demote, catch_up),
         }
     }
 

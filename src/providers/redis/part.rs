@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::Verb;
 use crate::sdk::config::SecretText;
-use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage, hours, minutes, seconds};
+use crate::sdk::part::{Change, Part, PartStep, Site, Stage, handover_steps, hours, seconds};
 
 /// A Redis or Valkey server in each region: the master in the active one, and replicas in the others. Servers that
 /// Sentinel or Redis Cluster manages are refused; for the former, use `database.sentinel`.
@@ -34,28 +34,23 @@ impl Part for RedisPart {
     fn steps(stage: Stage, change: &Change<'_, Self>) -> Vec<PartStep> {
         let (from, to) = (change.from.settings, change.to.settings);
         let step = |name, verb, parameters, timeout| PartStep::of(name, verb, parameters).timeout(timeout);
-        let fence = |timeout| step("fence", Verb::Fence, json!({ "url": from.url }), timeout);
-        let catch_up = |name, timeout| step(name, Verb::CatchUp, json!({ "url": to.url, "master": from.url }), timeout);
-        match (stage, change.purpose) {
-            (Stage::CatchUp, _) => vec![catch_up("catch-up", minutes(5))],
-            // The promotion waits for this step, and the server is probably gone.
-            (Stage::Fence, Purpose::Failover) => vec![fence(seconds(2))],
-            (Stage::Fence, Purpose::Switchover) => vec![fence(seconds(10)), catch_up("last-write", seconds(10))],
-            (Stage::Fence, _) => vec![fence(minutes(10))],
-            (Stage::Promote, _) => {
+        let fence = PartStep::of("fence", Verb::Fence, json!({ "url": from.url }));
+        let catch_up = PartStep::of("catch-up", Verb::CatchUp, json!({ "url": to.url, "master": from.url }));
+        match stage {
+            Stage::Promote => {
                 let promote = json!({ "url": to.url, "service": change.qualified_name(), "rewrite_config": true });
                 vec![PartStep::of("promote", Verb::Promote, promote)]
             }
-            (Stage::Rejoin, _) => {
+            Stage::Rejoin => {
                 let discard = json!({ "param": "discard" });
                 let rejoin = json!({ "url": from.url, "master": to.url, "save_to": from.save_to, "discard": discard });
                 vec![step("rejoin", Verb::Rejoin, rejoin, hours(1))]
             }
-            (Stage::Shrink, _) => {
+            Stage::Shrink => {
                 let disconnect = json!({ "url": from.url, "command": ["CLIENT", "KILL", "TYPE", "normal"] });
                 vec![step("disconnect", Verb::Command, disconnect, seconds(10))]
             }
-            _ => Vec::new(),
+            _ => handover_steps(stage, change.purpose, fence, catch_up),
         }
     }
 }

@@ -191,6 +191,10 @@ impl PartStep {
         Self::new(name, action_table(verb, parameters))
     }
 
+    pub(crate) fn named(self, name: &str) -> Self {
+        Self { name: name.to_owned(), ..self }
+    }
+
     pub(crate) fn timeout(mut self, timeout: HumanDuration) -> Self {
         self.table["timeout"] = json!(timeout);
         self
@@ -205,6 +209,23 @@ impl PartStep {
     pub(crate) fn optional(mut self) -> Self {
         self.table["on_error"] = "continue".into();
         self
+    }
+}
+
+/// Returns the steps at `stage` that all replicated databases share: the standby catches up, and the primary is fenced.
+/// A part answers first for its other stages, and where it differs.
+///
+/// `fence` stops the writes of the side that is left. `catch_up` waits until the new side has all that it wrote.
+pub(crate) fn handover_steps(stage: Stage, purpose: Purpose, fence: PartStep, catch_up: PartStep) -> Vec<PartStep> {
+    match (stage, purpose) {
+        (Stage::CatchUp, _) => vec![catch_up.timeout(minutes(5))],
+        // The promotion waits for this step, and the server is probably gone.
+        (Stage::Fence, Purpose::Failover) => vec![fence.timeout(seconds(2))],
+        (Stage::Fence, Purpose::Switchover) => {
+            vec![fence.timeout(seconds(10)), catch_up.named("last-write").timeout(seconds(10))]
+        }
+        (Stage::Fence, _) => vec![fence.timeout(minutes(10))],
+        _ => Vec::new(),
     }
 }
 

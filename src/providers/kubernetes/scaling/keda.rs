@@ -20,6 +20,7 @@ use crate::kubernetes::api::conflict_retry::Versioned;
 use crate::kubernetes::api::markers;
 use crate::kubernetes::api::object::{ObjectRef, resource, value_at};
 use crate::kubernetes::gitops::reconciler::check_revert;
+use crate::sdk::action::autoscaler::count_before;
 use crate::sdk::action::autoscaler::release::OwnerMinimum;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Failure, FailureKind};
@@ -290,14 +291,7 @@ impl Versioned for WithKeda {
 impl Action for WithKeda {
     async fn observe(&self, context: &ActionContext) -> Observed {
         let observed = self.action.observe(context).await;
-        let (evidence, mut before) = match &observed {
-            Observed::NotDone { evidence, before } => (evidence, before.clone()),
-            Observed::Done { evidence } | Observed::InProgress { evidence } => (evidence, json!({ "only_keda": true })),
-            Observed::Unknown { .. }
-            | Observed::Impossible { .. }
-            | Observed::Unsuccessful { .. }
-            | Observed::Unobservable => return observed,
-        };
+        let Some((evidence, mut before)) = count_before(&observed, "only_keda") else { return observed };
         match self.pending_change(context).await {
             Ok(Some((scaled_object, desired))) => {
                 (before["keda"], before[AUTOSCALED]) = (json!([scaled_object.limits, desired]), json!(true));

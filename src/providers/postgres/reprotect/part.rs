@@ -10,7 +10,9 @@ use crate::postgres::Verb;
 use crate::sdk::config::SecretText;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
-use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage, hours, minutes, seconds, wait_for_clients};
+use crate::sdk::part::{
+    Change, Part, PartStep, Purpose, Site, Stage, handover_steps, hours, minutes, seconds, wait_for_clients,
+};
 
 /// Selects the sessions of clients, on a server that takes no writes. A backup is no client that has lost its way.
 const CLIENTS: &str = "FROM pg_stat_activity WHERE backend_type = 'client backend' AND pid <> pg_backend_pid() \
@@ -57,25 +59,17 @@ impl Part for PostgresPart {
     fn steps(stage: Stage, change: &Change<'_, Self>) -> Vec<PartStep> {
         let (from, to) = (change.from.settings, change.to.settings);
         let step = |name, verb, parameters, timeout| PartStep::of(name, verb, parameters).timeout(timeout);
-        let catch_up = |name, timeout| {
-            step(name, Verb::CatchUp, json!({ "url": to.url, "source": from.url, "ca_file": to.ca_file }), timeout)
-        };
-        let fence = |timeout| {
-            let fence =
-                json!({ "url": from.url, "ca_file": from.ca_file, "allow_standby": true, "agent": agent(change.from) });
-            step("fence", Verb::Fence, fence, timeout)
-        };
+        let catch_up = json!({ "url": to.url, "source": from.url, "ca_file": to.ca_file });
+        let catch_up = PartStep::of("catch-up", Verb::CatchUp, catch_up);
+        let fence =
+            json!({ "url": from.url, "ca_file": from.ca_file, "allow_standby": true, "agent": agent(change.from) });
+        let fence = PartStep::of("fence", Verb::Fence, fence);
         match (stage, change.purpose) {
-            (Stage::CatchUp, _) => vec![catch_up("catch-up", minutes(5))],
-            // The promotion waits for this step, and the server is probably gone.
-            (Stage::Fence, Purpose::Failover) => vec![fence(seconds(2))],
             // Without `allow_standby`, the step waits until the server has restarted in recovery.
             (Stage::Fence, Purpose::Switchover) if from.agent.is_some() => {
                 let fence = json!({ "url": from.url, "ca_file": from.ca_file, "agent": agent(change.from) });
-                vec![step("fence", Verb::Fence, fence, minutes(2)), catch_up("last-write", seconds(15))]
+                vec![step("fence", Verb::Fence, fence, minutes(2)), catch_up.named("last-write").timeout(seconds(15))]
             }
-            (Stage::Fence, Purpose::Switchover) => vec![fence(seconds(10)), catch_up("last-write", seconds(10))],
-            (Stage::Fence, _) => vec![fence(minutes(10))],
             (Stage::Promote, _) => {
                 let promote = json!({
                     "url": to.url,
@@ -112,7 +106,7 @@ impl Part for PostgresPart {
                     step("no-writers", Verb::Sql, writers, seconds(2)),
                 ]
             }
-            _ => Vec::new(),
+            _ => handover_steps(stage, change.purpose, fence, catch_up),
         }
     }
 

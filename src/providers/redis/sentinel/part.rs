@@ -10,7 +10,7 @@ use super::Verb;
 use crate::sdk::config::SecretText;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
-use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage, hours, minutes, seconds};
+use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage, handover_steps, hours, minutes};
 
 /// Redis or Valkey under Sentinel: the master in the active region, and replicas in all regions. One group of sentinels
 /// monitors them all. The promotion goes through a sentinel, also if most of them were lost.
@@ -45,10 +45,11 @@ impl Part for SentinelPart {
     fn steps(stage: Stage, change: &Change<'_, Self>) -> Vec<PartStep> {
         let (from, to) = (change.from.settings, change.to.settings);
         let step = |name, verb, parameters, timeout| PartStep::of(name, verb, parameters).timeout(timeout);
-        let fence = |timeout| step("fence", Verb::Fence, json!({ "servers": from.servers }), timeout);
+        let fence = PartStep::of("fence", Verb::Fence, json!({ "servers": from.servers }));
         let fence_returned =
             step("fence", Verb::Fence, json!({ "servers": from.servers, "successors": to.servers }), minutes(10));
-        let catch_up = json!({ "servers": to.servers, "source": from.servers });
+        let catch_up =
+            PartStep::of("catch-up", Verb::CatchUp, json!({ "servers": to.servers, "source": from.servers }));
         let mut rejoin = json!({
             "master": to.master,
             "servers": from.servers,
@@ -57,18 +58,12 @@ impl Part for SentinelPart {
             "save_to": from.save_to,
         });
         match (stage, change.purpose) {
-            (Stage::CatchUp, _) => vec![step("catch-up", Verb::CatchUp, catch_up, minutes(5))],
-            // The promotion waits for this step, and the servers are probably gone.
-            (Stage::Fence, Purpose::Failover) => vec![fence(seconds(2))],
-            (Stage::Fence, Purpose::Switchover) => {
-                vec![fence(seconds(10)), step("last-write", Verb::CatchUp, catch_up, seconds(10))]
-            }
             // Sentinel does not wait for a reprotect, which may need an approval.
             (Stage::Fence, Purpose::Fence) => {
                 let save = step("save", Verb::SaveStranded, rejoin, minutes(10)).optional();
                 vec![fence_returned, save]
             }
-            (Stage::Fence, _) => vec![fence_returned],
+            (Stage::Fence, Purpose::Reprotect) => vec![fence_returned],
             (Stage::Promote, _) => {
                 let promote = json!({
                     "master": to.master,
@@ -82,7 +77,7 @@ impl Part for SentinelPart {
                 rejoin["discard"] = json!({ "param": "discard" });
                 vec![step("rejoin", Verb::Rejoin, rejoin, hours(1))]
             }
-            _ => Vec::new(),
+            _ => handover_steps(stage, change.purpose, fence, catch_up),
         }
     }
 

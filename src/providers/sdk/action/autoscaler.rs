@@ -126,6 +126,23 @@ pub fn would_change_limits(finding: &Finding) -> bool {
     finding.measured.contains_key(PLANNED_LIMITS_KEY)
 }
 
+/// Returns the evidence and the earlier state of a count, to which a change of its limits can be added. Returns `None`
+/// if the count could not be read or set, because that decides the step.
+///
+/// If the count is right already, the state has only `only_limits_key`, so that an undo leaves the count alone.
+pub(crate) fn count_before<'a>(observed: &'a Observed, only_limits_key: &str) -> Option<(&'a String, Value)> {
+    match observed {
+        Observed::NotDone { evidence, before } => Some((evidence, before.clone())),
+        Observed::Done { evidence } | Observed::InProgress { evidence } => {
+            Some((evidence, json!({ only_limits_key: true })))
+        }
+        Observed::Unknown { .. }
+        | Observed::Impossible { .. }
+        | Observed::Unsuccessful { .. }
+        | Observed::Unobservable => None,
+    }
+}
+
 /// Wraps a scaling action so that it also adjusts the target's autoscaler limits. If the limits cannot be read or may
 /// not be changed, it still scales and says so in its evidence.
 pub struct WithAutoscalerLimits<A> {
@@ -186,16 +203,7 @@ impl<A: Autoscaler> WithAutoscalerLimits<A> {
 impl<A: Autoscaler> Action for WithAutoscalerLimits<A> {
     async fn observe(&self, context: &ActionContext) -> Observed {
         let observed = self.action.observe(context).await;
-        let (evidence, mut before) = match &observed {
-            Observed::NotDone { evidence, before } => (evidence, before.clone()),
-            Observed::Done { evidence } | Observed::InProgress { evidence } => {
-                (evidence, json!({ "only_limits": true }))
-            }
-            Observed::Unknown { .. }
-            | Observed::Impossible { .. }
-            | Observed::Unsuccessful { .. }
-            | Observed::Unobservable => return observed,
-        };
+        let Some((evidence, mut before)) = count_before(&observed, "only_limits") else { return observed };
         match self.pending_change(context).await {
             Ok(Some((state, to))) => {
                 before["limits"] = json!([state.bounds, to]);
