@@ -39,9 +39,6 @@ pub fn markdown(report: &Report) -> Result<String, TemplateError> {
 }
 
 /// Renders the report as an HTML page.
-///
-/// # Errors
-/// Same as [`markdown`].
 pub fn html(report: &Report) -> Result<String, TemplateError> {
     let rendered_chart = chart::layout(&report.chart);
     render(
@@ -52,9 +49,6 @@ pub fn html(report: &Report) -> Result<String, TemplateError> {
 }
 
 /// Renders the report on a regional event as an HTML page, with a section for each of `reports`.
-///
-/// # Errors
-/// Same as [`markdown`].
 pub(crate) fn event_html(view: &EventView, reports: &[Report]) -> Result<String, TemplateError> {
     let now = reports.iter().map(|report| report.until).max().unwrap_or(view.since);
     let region = view.region.as_ref().map_or("Outage".to_owned(), |region| format!("Outage of {region}"));

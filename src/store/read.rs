@@ -27,9 +27,6 @@ pub fn read_journal(path: &Path) -> Result<Vec<JournalRecord>, JournalError> {
 }
 
 /// Reads the newest `limit` records in order, or all records if `limit` is `None`.
-///
-/// # Errors
-/// Same as `read_journal`.
 #[doc(hidden)]
 pub fn read_last(path: &Path, limit: Option<usize>) -> Result<Vec<JournalRecord>, JournalError> {
     let mut newest = VecDeque::new();
@@ -43,9 +40,6 @@ pub fn read_last(path: &Path, limit: Option<usize>) -> Result<Vec<JournalRecord>
 }
 
 /// Reads the checksums of all records in order.
-///
-/// # Errors
-/// Same as `read_journal`.
 pub fn read_checksums(path: &Path) -> Result<Vec<String>, JournalError> {
     let mut checksums = Vec::new();
     read_each(path, |_, checksum| checksums.push(checksum.to_owned()))?;
@@ -53,9 +47,6 @@ pub fn read_checksums(path: &Path) -> Result<Vec<String>, JournalError> {
 }
 
 /// Like [`read_journal`], but pairs each record with its checksum.
-///
-/// # Errors
-/// Same as `read_journal`.
 #[doc(hidden)]
 pub fn read_chain(path: &Path) -> Result<Vec<(JournalRecord, String)>, JournalError> {
     let mut records = Vec::new();
@@ -86,9 +77,6 @@ pub fn read_ledger(path: &Path) -> Result<Ledger, JournalError> {
 
 /// Reads the records in `range` that match `filter`, with their checksums. Verification starts from the checksum before
 /// the range.
-///
-/// # Errors
-/// Same as `read_journal`.
 #[doc(hidden)]
 pub fn read_span(
     path: &Path,
@@ -151,9 +139,6 @@ pub(super) fn without_wording(mut ledger: Ledger) -> Ledger {
 
 /// Like [`audit`], and also checks that record `seq` still has an externally stored checksum. This detects a truncated
 /// or fully rewritten journal.
-///
-/// # Errors
-/// Same as `audit`.
 pub fn audit_against(path: &Path, seq: u64, checksum: &str) -> Result<Audit, JournalError> {
     let mut is_match = None;
     let tail = read_each(path, |record, actual| {

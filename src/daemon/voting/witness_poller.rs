@@ -137,9 +137,6 @@ impl WitnessPoller {
     }
 
     /// Switches to the certificates on disk. Returns `false` if they are already in use.
-    ///
-    /// # Errors
-    /// See [`Self::reload`].
     pub(crate) fn renew(&mut self, config: &Vantages, settings: &Settings) -> Result<bool, CertificateError> {
         let (Some(tls), Some(previous)) = (&config.vantage_tls, &self.identity) else { return Ok(false) };
         let identity = Identity::load(tls)?;

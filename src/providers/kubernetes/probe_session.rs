@@ -207,9 +207,6 @@ impl Session {
     }
 
     /// Calls `visit` for each object of a list.
-    ///
-    /// # Errors
-    /// As for [`Self::get_json`].
     pub async fn list(
         &self,
         list: &ListRequest<'_>,

@@ -101,9 +101,6 @@ impl<'a> Delivery<'a> {
     }
 
     /// POSTs JSON and expects a 2xx status.
-    ///
-    /// # Errors
-    /// See [`Delivery::send_ok`].
     pub(crate) async fn post(
         &self,
         url: &str,

@@ -370,9 +370,6 @@ impl Session {
 
     /// Runs statements that make no lasting change, and returns the result of the last. Rows after the first are
     /// counted but not retained.
-    ///
-    /// # Errors
-    /// See [`Session::query_row`].
     pub async fn query(&self, sql: &str, deadline: Instant) -> Result<QueryResult, Failure> {
         let query = async {
             let mut stream = std::pin::pin!(self.client.simple_query_raw(sql).await?);

@@ -8,14 +8,13 @@ use tokio_postgres::{Client, SimpleQueryRow};
 
 use super::errors::{Phase, classify_error};
 use super::queries::{first_row, optional_value};
-use crate::postgres::replication::aurora;
 use crate::postgres::replication::facts::primary::Extras;
 use crate::postgres::replication::facts::{ROLE_QUERY, parse_role, primary, standby};
 use crate::postgres::replication::wal_senders::WalSenderCache;
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::replay_meter::ReplayMeter;
 use crate::sdk::sync::lock;
-use model::{CauseKind, ProbeFacts, Role, Symptom};
+use model::{CauseKind, Lag, ProbeFacts, Role, Symptom};
 
 /// Two queries find any role. The others are for a server that changes meanwhile.
 const MAX_QUERIES: usize = 4;
@@ -124,13 +123,23 @@ fn lacks_positions(error: &tokio_postgres::Error) -> bool {
     error.code().is_some_and(|code| codes.contains(code))
 }
 
+/// Selects the RPO lag of the secondary cluster that is furthest behind, plus the age of that measurement, in
+/// milliseconds. The primary's row has -1. The result is null if there is no secondary, or if one has no measurement.
+/// <https://docs.aws.amazon.com/AmazonRDS/latest/AuroraUserGuide/aurora_global_db_status.html>
+const AURORA_LAG_QUERY: &str = "
+SELECT CASE WHEN count(*) FILTER (WHERE lag IS NULL) <= 1 THEN ceil(max(lag))::bigint END
+FROM (SELECT CASE WHEN rpo_lag_in_msec >= 0 AND last_lag_calculation_time IS NOT NULL THEN rpo_lag_in_msec
+        + greatest(0, extract(epoch FROM clock_timestamp() - last_lag_calculation_time) * 1000) END AS lag
+      FROM aurora_global_db_status()) AS clusters";
+
 async fn read_aurora(client: &Client) -> Result<ProbeFacts, ProbeError> {
     let row = first_row(client, ROLE_QUERY).await.map_err(|error| classify_error(&error, Phase::Query))?;
     let mut facts = parse_role(row.as_ref().and_then(|row| row.get(0)))?;
     if facts.role == Some(Role::Replica) {
         // Outside a global database, or without the permission, the lag stays unknown.
-        let row = first_row(client, aurora::LAG_QUERY).await.ok().flatten();
-        facts.lag = row.and_then(|row| aurora::parse_lag(row.get(0)?));
+        let row = first_row(client, AURORA_LAG_QUERY).await.ok().flatten();
+        let milliseconds = row.and_then(|row| row.get(0)?.parse().ok());
+        facts.lag = milliseconds.map(|count| Lag { time: Duration::from_millis(count), bytes: None });
     }
     Ok(facts)
 }

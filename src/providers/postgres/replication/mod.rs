@@ -1,6 +1,5 @@
 //! Reads a server's role, replication state and timeline.
 
-pub(super) mod aurora;
 pub(crate) mod checkpoint;
 pub(crate) mod comparison;
 pub(super) mod description;

@@ -98,9 +98,6 @@ pub async fn send(
 }
 
 /// Like `send`, but reads up to `max_bytes` and also returns the headers.
-///
-/// # Errors
-/// See [`send`].
 pub async fn send_with_limit(
     operation: &str,
     deadline: Instant,

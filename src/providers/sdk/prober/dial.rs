@@ -21,9 +21,6 @@ pub async fn dial(names: &NameResolver, host: &str, port: u16) -> Result<TcpStre
 }
 
 /// Like [`dial`], for addresses that are already resolved.
-///
-/// # Errors
-/// See `dial`.
 pub(crate) async fn dial_any(addresses: &[SocketAddr]) -> Result<TcpStream, ProbeError> {
     race(addresses).await.map_err(|errors| classify_race(&errors))
 }

@@ -66,9 +66,6 @@ impl NameResolver {
     }
 
     /// Like [`NameResolver::lookup`], with a port.
-    ///
-    /// # Errors
-    /// See `lookup`.
     pub async fn lookup_port(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, ProbeError> {
         self.lookup_port_in(host, port, None).await
     }
