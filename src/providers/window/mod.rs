@@ -1,6 +1,8 @@
 //! The window probe, which aggregates other probes over a period to detect latency and failures that a single check
 //! does not show.
 
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;

@@ -65,18 +65,26 @@ pub enum FaultKind {
 }
 
 /// A fault injection rule. Filters that are not set match every call.
-#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Serialize)]
 pub struct Fault {
     kind: FaultKind,
+    #[serde(skip_serializing_if = "Option::is_none")]
     service: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     region: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     action: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     contains: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     times: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     seconds: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     code: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     status: Option<u16>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     per_second: Option<u32>,
 }
 

@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::{Path as FilePath, PathBuf};
 
 use schemars::JsonSchema;
-use serde::{Deserialize, Deserializer, Serialize, de};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_untagged::UntaggedEnumVisitor;
 use url::Url;
 
