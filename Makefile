@@ -3,22 +3,13 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help build test test-long test-on-servers test-offline test-demo test-simulator build-tests check-long-requirements nightly advisories lint sim cases rustdoc servers histories pairs mutants faults chaos fuzz packages from-source upgrade demo screenshots bench bench-detect bench-runtime bench-cost clean
+.PHONY: help build test test-long test-on-servers test-offline test-demo test-simulator clippy build-tests check-long-requirements nightly advisories lint sim cases rustdoc servers histories pairs mutants faults chaos fuzz packages from-source upgrade demo screenshots bench bench-detect bench-runtime bench-cost clean
 export PATH := $(PATH):$(HOME)/.cargo/bin
 
-# `make test` builds just what `cargo test` builds. The long suites need an optimized kernel, and get a build of our own
-# crates for themselves, which clippy compiles and lints. `cargo clippy` and `cargo doc` would check every dependency once
-# more. CI sets LONG_BUILD for `make test` too.
-CARGO_FLAGS := --locked
-ifneq ($(LONG_BUILD)$(filter test-long servers faults cases rustdoc histories upgrade,$(MAKECMDGOALS)),)
-export LONG_BUILD := 1
+# The tests use the C library's allocator: one of them counts its calls, and jemalloc takes minutes to compile.
+CARGO_FLAGS := --locked --no-default-features --features all-providers
 # `deny` in CI, whose compiler is fixed. A newer one has new warnings, which must not stop anybody else.
-export WARNINGS ?= warn
-export RUSTC_WORKSPACE_WRAPPER := $(CURDIR)/tests/rustc.sh
-export CLIPPY_ARGS := $(if $(filter deny,$(WARNINGS)),-Dwarnings,--cap-lints=warn)
-# jemalloc takes minutes to compile.
-CARGO_FLAGS += --no-default-features --features all-providers
-endif
+WARNINGS ?= warn
 
 # `--all-targets` leaves out the tests on servers, even beside `--test it`.
 WITH_SERVER_TESTS := --test '*' --bench daemon
@@ -71,7 +62,7 @@ check-long-requirements:
 build-tests:
 	@$(HUGE_PAGES) $(PHASE) build cargo test $(CARGO_FLAGS) --no-run --lib --bins --test '*' --bench daemon
 
-# The four parts that tests/side_by_side.sh runs.
+# The five parts that tests/side_by_side.sh runs.
 test-on-servers:
 	@$(UMASK); $(PHASE) 'tests on servers' $(NEXTEST) --test-threads $(THREADS) -- $(ROUND_TRIPS:%=--skip %) $(AT_NIGHT:%=--skip %)
 
@@ -88,6 +79,10 @@ test-simulator:
 	@SIM_FULL=1 SIM_HISTORIES=1 SIM_DRAWN=20 $(PHASE) histories $(CARGO_TEST) --lib -- $(HISTORIES)
 	@SIM_FULL=1 $(PHASE) leadership $(CARGO_TEST) --test engine -- leadership_seeded::
 	@SIM_FULL=1 SIM_SEEDS=500 $(PHASE) seeds $(CARGO_TEST) --test sim -- seeds_
+
+clippy:
+	@$(PHASE) clippy cargo clippy $(CARGO_FLAGS) --all-targets -- --$(WARNINGS) warnings
+	@$(PHASE) 'clippy of it' cargo clippy $(CARGO_FLAGS) --test it -- --$(WARNINGS) warnings
 
 nightly: ## All that runs each night, for hours (as root). PARTS="sim faults" runs only those
 	@MAKE='$(MAKE)' tests/nightly.sh $(PARTS)
@@ -130,12 +125,11 @@ faults: check-long-requirements ## The tests of the fault matrix (tests/faults/R
 	@tests/fleet/install.sh faults
 	@$(UMASK); $(NEXTEST) --test-threads $(THREADS) --profile faults --run-ignored only
 
-lint: ## Format check, script linters and clippy
+lint: WARNINGS := deny
+lint: clippy ## Clippy, format check and script linters
 	@cargo fmt --all --check
 	@tests/fleet/install.sh
 	@tests/lint/run.sh
-	@cargo clippy $(CARGO_FLAGS) --all-targets -- -D warnings
-	@cargo clippy $(CARGO_FLAGS) --test it -- -D warnings
 
 packages: ## The Debian package, the archive, the image and the chart, in target/dist-files; each is tried (as root)
 	@tests/fleet/install.sh packages

@@ -11,7 +11,8 @@ umask 022
 set -m
 nice -n 10 "$make" test-offline >"$logs/offline" 2>&1 &
 offline=$!
-nice -n 19 "$make" test-simulator >"$logs/simulator" 2>&1 &
+# Clippy comes last, because no other cargo command can start while it runs.
+nice -n 19 "$make" --keep-going test-simulator clippy >"$logs/simulator" 2>&1 &
 simulator=$!
 set +m
 trap 'kill -- "-$offline" "-$simulator" 2>/dev/null || true; rm -r "$logs"' EXIT
