@@ -116,6 +116,7 @@ sim: ## Seeds of faults against the real engine, and the tests of that simulator
 	@$(if $(SEED),SIM_SEED=$(SEED) SIM_LINES=$(or $(LINES),400),SIM_SEEDS=$(or $(SEEDS),10000) SIM_FROM=$(or $(FROM),0)) \
 	SIM_FULL=1 $(SIM_TEST) --test sim -- --nocapture --include-ignored $(if $(SEED),seeds_hold)
 	@$(if $(SEED),true,$(SIM_TEST) --test model --test engine -- --ignored)
+	@$(if $(SEED),true,SIM_FULL=1 $(SIM_TEST) --lib -- --nocapture model_check::)
 
 mutants: ## Breaks the changed lines of the kernel and the store: does a test notice? BASE=HEAD~3, or FILES="src/kernel/detect"
 	@tests/mutants/run.sh $(FILES)

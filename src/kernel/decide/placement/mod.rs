@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Read `service_state`, `situation`, `choices`, `decision`, `work` and `offers` in that order. They are pure, and know
-//! no clock, probe or text, so `tests/sim/model_check` can search every history of a small world through them. `observe`
+//! no clock, probe or text, so `model_check` can search every history of a small world through them. `observe`
 //! builds what they read, and `advice` words what `offers` has selected.
 //!
 //! A *unit* is the services that must move together, because they share a database or a name. Each is a *member* of it.
@@ -18,6 +18,8 @@ pub(crate) mod amount;
 pub(crate) mod choices;
 pub(crate) mod decided;
 pub(crate) mod decision;
+#[cfg(test)]
+mod model_check;
 pub(crate) mod observe;
 pub(crate) mod offers;
 pub(crate) mod record;

@@ -27,7 +27,7 @@
 //! | S14 | not here: the engines hold no secrets |
 //! | S16, S17, L4 | `data/checker.rs`, in a separate simulation whose databases have content |
 //! | L5 | the simulator of declared services, in the main crate's `simulation` |
-//! | L6, S19 | `model_check/`, in every history of a small world |
+//! | L6, S19 | not here: `decide/placement/model_check`, in every history of a small world |
 //! | L1 | `sim.rs`, `check_detection_budget`: fault-free outages, including a leader crash |
 //! | L2 | `sim.rs`, `check_termination`: every run has ended or waits after a page, and there is a leader |
 //! | L3 | not here: notifications are tested with real receivers (`tests/it`) |
@@ -38,12 +38,10 @@
 
 mod check;
 mod data;
-mod decide;
 mod driver;
 mod executor;
 mod fixtures;
 mod member;
-mod model_check;
 mod mutation;
 mod node;
 mod operators;

@@ -12,7 +12,7 @@ use crate::decide::placement::work::{Action, StandbyWork, breaks_silence, requir
 
 /// A rule of the design that the daemon is made to go without, by hiding from it what the rule depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Omitted {
+pub(super) enum Omitted {
     /// The router is proved first.
     Rule2,
     /// Nothing beyond the RPO is given up without a person.
@@ -52,7 +52,7 @@ struct Attempt {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Daemon {
+pub(super) struct Daemon {
     active: usize,
     entries: Vec<Entry>,
     attempt: Option<Attempt>,
@@ -64,14 +64,14 @@ pub struct Daemon {
     has_served: Vec<bool>,
     /// True while a run that sends the clients back to the active region is stopped by the router.
     is_return_refused: bool,
-    pub is_auto: bool,
+    pub(super) is_auto: bool,
     /// True if the application runs in one region at a time, so that a move stops it beside the fence.
     stops_application: bool,
     /// The answer to the open request, in mode `approve`.
-    pub answer: Option<bool>,
+    pub(super) answer: Option<bool>,
     /// True if a part of the active region has failed since a denial.
     has_worsened: bool,
-    pub is_in_window: bool,
+    pub(super) is_in_window: bool,
 }
 
 /// Returns the decision for a unit of one.
@@ -85,7 +85,7 @@ fn for_service(member: &ServiceState) -> ServiceDecision {
 }
 
 impl Daemon {
-    pub fn new(regions: usize, is_auto: bool, stops_application: bool) -> Self {
+    pub(super) fn new(regions: usize, is_auto: bool, stops_application: bool) -> Self {
         let (entries, none) = (vec![Entry::None; regions], vec![false; regions]);
         Self {
             active: 0,
@@ -103,42 +103,42 @@ impl Daemon {
         }
     }
 
-    pub fn restart(&mut self, world: &World) {
+    pub(super) fn restart(&mut self, world: &World) {
         self.unseen = world.sites.iter().map(|site| !site.is_up).collect();
     }
 
     /// Lets the probes see a new fault. Returns true if it follows a denial, and is in the region that it was about.
-    pub fn notice_fault(&mut self, region: usize) -> bool {
+    pub(super) fn notice_fault(&mut self, region: usize) -> bool {
         let is_news = region == self.active && self.answer == Some(false);
         self.has_worsened |= is_news;
         is_news
     }
 
     /// True if the decision pages even in a maintenance window.
-    pub fn pages_in_window(&self, world: &World, omitted: Option<Omitted>) -> bool {
+    pub(super) fn pages_in_window(&self, world: &World, omitted: Option<Omitted>) -> bool {
         let member = self.member(world, omitted);
         required_work(&member, &for_service(&member)).conflict.is_some_and(|conflict| breaks_silence(&member, conflict))
     }
 
     /// An accepted loss does not cover the writes that clients make afterwards.
-    pub fn outdate_acceptance(&mut self) {
+    pub(super) fn outdate_acceptance(&mut self) {
         self.attempt.iter_mut().for_each(|attempt| attempt.is_loss_accepted = false);
     }
 
-    pub fn has_tried(&self, region: usize) -> bool {
+    pub(super) fn has_tried(&self, region: usize) -> bool {
         self.tried[region]
     }
 
-    pub fn is_moving(&self) -> bool {
+    pub(super) fn is_moving(&self) -> bool {
         self.attempt.is_some()
     }
 
-    pub fn knows_every_region(&self) -> bool {
+    pub(super) fn knows_every_region(&self) -> bool {
         !self.unseen.contains(&true)
     }
 
     /// False for a standby of a region other than the active one: writes are measured only against the active region.
-    pub fn measures(&self, world: &World, region: usize) -> bool {
+    pub(super) fn measures(&self, world: &World, region: usize) -> bool {
         !matches!(world.sites[region].role, Role::StandbyOf(source) if source != self.active)
     }
 
@@ -301,7 +301,7 @@ impl Daemon {
     }
 
     /// Does the next thing that the decision calls for.
-    pub fn step(&mut self, world: &mut World, omitted: Option<Omitted>) {
+    pub(super) fn step(&mut self, world: &mut World, omitted: Option<Omitted>) {
         self.track(world);
         let member = self.member(world, omitted);
         let decision = for_service(&member);
@@ -467,7 +467,7 @@ impl Daemon {
     }
 
     /// Starts a switchover, if the service serves and the region is its standby.
-    pub fn switch_over(&mut self, world: &World, to: usize) -> bool {
+    pub(super) fn switch_over(&mut self, world: &World, to: usize) -> bool {
         let is_ready = self.attempt.is_none()
             && (world.is_served() && world.traffic == self.active && world.api != Api::Silent)
             && (world.source_of(to) == Some(self.active) && world.works(to));
@@ -478,7 +478,7 @@ impl Daemon {
     }
 
     /// Returns the region of the first command that a page offers while the clients are not served.
-    pub fn first_offer(&self, world: &World, omitted: Option<Omitted>) -> Option<usize> {
+    pub(super) fn first_offer(&self, world: &World, omitted: Option<Omitted>) -> Option<usize> {
         let member = self.member(world, omitted);
         // This world has no disks, and its reprotects need no command and no time.
         let circumstances = Circumstances {
@@ -494,7 +494,7 @@ impl Daemon {
     }
 
     /// Carries out `failover SERVICE@REGION` with the loss accepted.
-    pub fn obey(&mut self, world: &mut World, region: usize) {
+    pub(super) fn obey(&mut self, world: &mut World, region: usize) {
         self.give_up(world);
         if region != self.active {
             self.start(world, region, MoveKind::Ordered);

@@ -11,9 +11,9 @@ use stateright::{Checker, HasDiscoveries, Model, Path, Property};
 use self::daemon::{Daemon, Omitted};
 use self::world::{Api, Role, World};
 
-/// The debug build searches fewer, because it is ten times slower.
+/// Returns the number of faults in a history. Three need the optimized build of `make sim`, which is ten times faster.
 fn max_faults() -> u8 {
-    if crate::is_full_run() { 3 } else { 2 }
+    if std::env::var_os("SIM_FULL").is_some() { 3 } else { 2 }
 }
 
 const HARM: &str = "the daemon does not keep clients from a region that could serve them";
@@ -73,6 +73,7 @@ struct State {
 
 struct Search {
     regions: usize,
+    max_faults: u8,
     omitted: Option<Omitted>,
 }
 
@@ -201,7 +202,7 @@ impl Model for Search {
         events.extend([Event::Answers(true), Event::Answers(false)]);
         events
             .extend((0..self.regions).flat_map(|region| [Event::Returns(region), Event::ApplicationRecovers(region)]));
-        if state.faults < max_faults() {
+        if state.faults < self.max_faults {
             events.extend([Event::ApiFails(Api::Silent), Event::ApiFails(Api::Refuses), Event::DaemonRestarts]);
             events.push(Event::WindowOpens);
             let faults =
@@ -295,7 +296,7 @@ impl Model for Search {
 #[test]
 fn no_history_makes_the_decision_do_harm() {
     for regions in [2, 3] {
-        let checker = Search { regions, omitted: None }.checker().spawn_bfs().join();
+        let checker = Search { regions, max_faults: max_faults(), omitted: None }.checker().spawn_bfs().join();
         println!("{regions} regions, {} faults: {} states", max_faults(), checker.unique_state_count());
         let describe = |(property, path): (&str, Path<State, Event>)| {
             format!("not true that {property}:\n{:?}\n{:?}", path.clone().into_actions(), path.last_state())
@@ -306,7 +307,6 @@ fn no_history_makes_the_decision_do_harm() {
 }
 
 #[test]
-#[ignore = "a test of the tester: make sim"]
 fn search_fails_without_a_rule() {
     for (rule, property) in [
         (Omitted::Rule2, HARM),
@@ -316,7 +316,7 @@ fn search_fails_without_a_rule() {
         (Omitted::OutdatedAcceptance, RETURN),
         (Omitted::OwnStop, HARM),
     ] {
-        let search = Search { regions: 2, omitted: Some(rule) };
+        let search = Search { regions: 2, max_faults: 3, omitted: Some(rule) };
         let checker = search.checker().finish_when(HasDiscoveries::AnyOf([property].into())).spawn_bfs().join();
         let path = checker.discovery(property).unwrap_or_else(|| panic!("without {rule:?}, still {property}"));
         println!("without {rule:?}: {:?}", path.into_actions());
