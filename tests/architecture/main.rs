@@ -155,11 +155,10 @@ fn kernel_uses_no_clock_randomness_io_or_async() {
 }
 
 /// What may read a probe's results outside `observe`. Each also works for scenarios without `regions`.
-const PROBE_READERS: [&str; 9] = [
-    "decide::failback",
+const PROBE_READERS: [&str; 8] = [
     "decide::guards::correlate",
     "decide::guards::dependencies",
-    "decide::new_side",
+    "decide::one_way",
     "decide::replication",
     "decide::sizes::region",
     "run::guards",

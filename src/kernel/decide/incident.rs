@@ -1,25 +1,26 @@
 //! Opens and closes incidents, and records the evidence of their outages.
 
+use crate::decide::condition::is_dormant;
 use crate::decide::confirm::MIN_UNKNOWN_DURATION;
-use crate::decide::context::DecideContext;
+use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::downtime::{Downtime, DowntimeLimits};
 use crate::decide::drills::stop_drill;
 use crate::decide::guards::correlate::better_scenario;
-use crate::decide::location::join_event;
-use crate::decide::new_side::{is_dormant, serving_since};
+use crate::decide::one_way::location::serving_since;
 use crate::decide::outlook::incident_objectives;
 use crate::decide::regions::all_active::is_reopened;
 use crate::decide::replication::evidence::record_replication;
 use crate::decide::replication::loss::record_loss;
 use crate::decide::replication::two_primaries::notify_two_primaries;
+use crate::journal::lookup::Grouping;
 use crate::journal::queries::{has_active_run, shares_event};
 use crate::journal::state::incident::Incident;
 use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{
-    EventChange, Importance, IncidentId, JournalEntry, NoticeKind, Now, ProbeName, Reach, RunResult, ScenarioSettings,
-    Truth,
+    EventChange, Importance, IncidentId, JournalEntry, NoticeKind, Now, Objectives, ProbeName, Reach, RunResult,
+    ScenarioSettings, Truth,
 };
 use crate::notify::context::Emitter;
 use crate::notify::duties::assign_duties;
@@ -169,6 +170,26 @@ pub(crate) fn open_incident(
         cx.notify(now, NoticeKind::IncidentOpened, importance, incident.as_ref(), subject);
         record_in_event(cx, now, &id);
     }
+}
+
+/// Assigns a new incident to the regional event that it joins, and to an alert of that event. It gets an alert of its
+/// own if it is more severe, or if it is a second outage, which nobody would look for behind the old page.
+fn join_event(inputs: Inputs<'_>, now: Now, id: &IncidentId, scenario: &ScenarioSettings, objectives: &mut Objectives) {
+    let Inputs { decider, ledger, monitor, .. } = inputs;
+    let Some(region) = &objectives.region else { return };
+    let Some(event) = ledger.lookup().joinable(Grouping::Event, region, now.wall).next() else { return };
+    let last_up = monitor.last_up_before_outage(&scenario.when, now.mono).map(|at| now.wall_of(at));
+    let covers = |alert: &&IncidentId| {
+        ledger.incidents.get(alert).zip(ledger.incidents.get(event)).is_some_and(|(first, of_event)| {
+            // Each alert covers twice the time of the one before, so a region that fails slowly pages only a few times.
+            let span = scenario.confirm_for.get().max(first.opened.since(of_event.opened));
+            first.event_id() == event
+                && decider.severity_rank(&first.severity) <= decider.severity_rank(&scenario.severity)
+                && last_up.is_none_or(|at| at.since(first.opened) <= span)
+        })
+    };
+    let alert = ledger.lookup().joinable(Grouping::Alert, region, now.wall).find(covers).unwrap_or(id);
+    (objectives.event, objectives.alert) = (Some(event.clone()), (alert != event).then(|| alert.clone()));
 }
 
 /// Stores the event when its second service goes down. An incident that joins an acknowledged event is acknowledged

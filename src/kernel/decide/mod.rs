@@ -1,6 +1,7 @@
 //! Turns verdicts into decisions: scenarios, predicted data loss, approvals and guards.
 
 pub(crate) mod approval;
+pub(crate) mod condition;
 pub(crate) mod confirm;
 pub(crate) mod context;
 pub(crate) mod deadline;
@@ -8,12 +9,10 @@ pub(crate) mod decider;
 pub(crate) mod decision;
 pub(crate) mod downtime;
 pub(crate) mod drills;
-pub(crate) mod failback;
 pub(crate) mod guards;
 pub(crate) mod incident;
-pub(crate) mod location;
 pub(crate) mod maintenance;
-pub(crate) mod new_side;
+pub(crate) mod one_way;
 pub(crate) mod outage;
 pub(crate) mod outlook;
 pub(crate) mod placement;

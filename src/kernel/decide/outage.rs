@@ -1,7 +1,7 @@
 //! Says whether a service as a whole is down or serves.
 
+use crate::decide::condition::is_dormant;
 use crate::decide::context::Inputs;
-use crate::decide::new_side::is_dormant;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{ScenarioSettings, ServiceName, Truth};
 

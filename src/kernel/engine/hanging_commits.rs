@@ -4,10 +4,10 @@
 
 use std::time::Duration;
 
+use crate::decide::condition::is_dormant;
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::guards::admit::{Occasion, Request, admit};
 use crate::decide::maintenance::blocking_window;
-use crate::decide::new_side::is_dormant;
 use crate::decide::placement::advice::advise;
 use crate::decide::placement::observe::servers::awaits_any_result;
 use crate::decide::regions::stored::active_directions;

@@ -4,8 +4,8 @@
 //! them as arguments. Any other borrows the context of its layer: `NotifyContext`, `DecideContext` or `RunContext` to
 //! change state, and `Inputs` to read it.
 //!
-//! This module holds the order of evaluation (`evaluate`), operator commands (`commands`), status views (`views`),
-//! cluster membership (`cluster`), and recordings (`recording`).
+//! This module holds the order of evaluation (`evaluate`, `scenario`), operator commands (`commands`), status views
+//! (`views`), cluster membership (`cluster`), and recordings (`recording`).
 
 pub(crate) mod cluster;
 pub(crate) mod commands;
@@ -15,6 +15,7 @@ mod hanging_commits;
 pub(crate) mod observe;
 mod probe_down;
 pub mod recording;
+mod scenario;
 mod shared_limits;
 #[doc(hidden)]
 pub mod summaries;

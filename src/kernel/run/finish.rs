@@ -1,6 +1,6 @@
 //! Ends a run and reports its result.
 
-use crate::decide::new_side::new_side_incident;
+use crate::decide::one_way::new_side::new_side_incident;
 use crate::decide::placement::advice::alternatives;
 use crate::decide::regions::stored::only_lost_standby;
 use crate::decide::sizes::differences::compare_after_run;

@@ -10,6 +10,7 @@ pub(crate) mod drive;
 pub(crate) mod finish;
 pub(crate) mod guards;
 pub(crate) mod move_check;
+pub(crate) mod one_way;
 mod overdue;
 pub(crate) mod pace;
 pub mod parameters;

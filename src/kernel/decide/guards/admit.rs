@@ -2,13 +2,13 @@
 
 use std::cell::LazyCell;
 
+use crate::decide::condition::is_dormant;
 use crate::decide::context::Inputs;
 use crate::decide::guards::choice::{member_veto, stranded_hold};
 use crate::decide::guards::evaluate::{base_guards, control_guard, maintenance_guard, standalone_guard};
 use crate::decide::guards::guard::GuardContext;
 use crate::decide::guards::target::{StandbyApplication, data_loss_hold, member_loss_hold, target_guards_with};
 use crate::decide::maintenance::blocking_window;
-use crate::decide::new_side::is_dormant;
 use crate::decide::placement::observe::assess;
 use crate::decide::placement::observe::control::{can_adopt, is_other_daemon_alive, unknown_epoch};
 use crate::decide::placement::observe::fences::is_target_cut_off;

@@ -17,10 +17,10 @@
 
 use std::cmp::Reverse;
 
+use crate::decide::condition::is_dormant;
 use crate::decide::context::Inputs;
 use crate::decide::decider::Decider;
 use crate::decide::guards::guard::{Guard, GuardContext};
-use crate::decide::new_side::is_dormant;
 use crate::decide::placement::observe::local_failover::local_failover_wait;
 use crate::detect::monitor::Monitor;
 use crate::journal::state::incident::Incident;

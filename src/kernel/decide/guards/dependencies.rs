@@ -1,9 +1,9 @@
 //! Recovery order: a service fails over after the services that it depends on (`[services.NAME] after`).
 
+use crate::decide::condition::{evaluate_condition, has_left_region};
 use crate::decide::context::Inputs;
 use crate::decide::guards::guard::{Guard, GuardContext};
 use crate::decide::maintenance::maintenance_hold;
-use crate::decide::new_side::{evaluate_condition, has_left_region};
 use crate::detect::monitor::Monitor;
 use crate::journal::state::run::StepState;
 use crate::model::response::guard_name::GuardName;

@@ -11,6 +11,29 @@
 //! builds what they read, and `advice` words what `offers` has selected.
 //!
 //! A *unit* is the services that must move together, because they share a database or a name. Each is a *member* of it.
+//!
+//! # An example
+//!
+//! `shop` runs in east with an RPO of 10 s. Its standby in west is 3 s behind, and the one in north 40 s. East is lost.
+//!
+//! 1. `observe` turns the probes and the journal into a `ServiceState`, in which amounts are classes. `shop` shares
+//!    nothing, so that state is its unit's whole `Situation`.
+//! 2. `choices` gives each region an obstacle or a cost, and sorts them:
+//!
+//!    | region | database | obstacle | writes given up |
+//!    |---|---|---|---|
+//!    | west | `Standby` | none | `WithinRpo` |
+//!    | north | `Standby` | none | `BeyondRpo` |
+//!    | east | `Down` | `Down` | |
+//!
+//! 3. `decision` finds no move under way (`Relocation::Remain`), and makes west the target.
+//! 4. `work` finds an outage that nothing cheaper would end, such as lifting a fence: `Action::FailOver(west)`. The mode,
+//!    the quorum and the other guards then say whether the run starts.
+//!
+//! The same steps are taken again whenever a fact changes. While the run advances, the decision is
+//! `Relocation::Move(west)`. If west is lost too before its promotion, it is `Relocation::GiveUp`, because north is now
+//! the better choice, and the run ends. North then becomes the target. It would lose more than the RPO, so no run
+//! starts: `offers` selects north for the page, and `advice` words the command with which a person accepts that loss.
 
 mod adoption;
 pub(crate) mod advice;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use crate::decide::condition::is_dormant;
 use crate::decide::context::{DecideContext, Inputs};
-use crate::decide::new_side::is_dormant;
 use crate::decide::placement::observe::assess;
 use crate::decide::placement::service_state::{ACTIVE, RegionId};
 use crate::decide::placement::work::{Action, Conflict, StandbyWork};

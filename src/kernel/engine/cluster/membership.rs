@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use crate::decide::new_side::has_left_region;
+use crate::decide::condition::has_left_region;
 use crate::decide::replication::evidence::restore_replication;
 use crate::decide::replication::role_sync::sync_roles;
 use crate::decide::state::ScenarioState;

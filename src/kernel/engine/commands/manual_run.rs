@@ -1,8 +1,8 @@
 //! The commands that start a run: `failover`, `execute` and `drill`.
 
-use crate::decide::failback::{MoveKind, scenario_moved_by};
 use crate::decide::guards::admit::{NotAdmitted, Occasion, Request, admit};
 use crate::decide::guards::target::StandbyApplication;
+use crate::decide::one_way::failback::{MoveKind, scenario_moved_by};
 use crate::decide::regions::parts::{leave_out, without};
 use crate::decide::regions::stored::Direction;
 use crate::decide::regions::target::take_over_incident;

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
+use crate::decide::condition::is_dormant;
 use crate::decide::confirm::MIN_UNKNOWN_DURATION;
 use crate::decide::context::Inputs;
-use crate::decide::new_side::is_dormant;
 use crate::decide::replication::two_primaries::split_pairs;
 use crate::engine::probe_down::may_have_down_probe;
 use crate::journal::state::incident::Incident;

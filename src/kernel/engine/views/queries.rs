@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::budgets::observed_budgets;
-use crate::decide::location::moved_services;
-use crate::decide::new_side::is_dormant;
+use crate::decide::condition::is_dormant;
+use crate::decide::one_way::location::moved_services;
 use crate::decide::placement::advice::choice_views;
 use crate::decide::policy::daemon_mode;
 use crate::decide::regions::stored::{Direction, active_directions};

@@ -2,6 +2,7 @@
 
 use crate::decide::approval::authorization::current_authorization;
 use crate::decide::approval::prompt::{describe_stakes, no_quorum_reason};
+use crate::decide::condition::evaluate_condition;
 use crate::decide::context::Inputs;
 use crate::decide::deadline::{answer_by, deadline_shown};
 use crate::decide::decision::decide;
@@ -9,7 +10,6 @@ use crate::decide::guards::correlate::explain_choice;
 use crate::decide::guards::evaluate::all_guards;
 use crate::decide::guards::guard::{Guard, GuardContext};
 use crate::decide::guards::limits::restraint;
-use crate::decide::new_side::evaluate_condition;
 use crate::decide::placement::advice::choice_views;
 use crate::decide::placement::observe::fault::unproven_benefit;
 use crate::decide::placement::observe::local_failover::reporters;

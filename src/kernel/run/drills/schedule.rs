@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::decide::new_side::is_dormant;
+use crate::decide::condition::is_dormant;
 use crate::model::{DrillSettings, HumanDuration, Importance, JournalEntry, NoticeKind, Now, Requester, WallTime};
 use crate::notify::context::Emitter;
 use crate::plan::backup::BackupPlan;

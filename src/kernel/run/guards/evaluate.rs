@@ -4,9 +4,9 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
-use crate::decide::failback::failback_scenario;
 use crate::decide::guards::evaluate::control_guard;
 use crate::decide::guards::guard::GuardContext;
+use crate::decide::one_way::failback::failback_scenario;
 use crate::decide::placement::observe::fences::is_target_cut_off;
 use crate::decide::placement::observe::lost_primary::fails_for_lost_primary;
 use crate::decide::placement::observe::servers::{Observed, foreign_record};

@@ -1,7 +1,7 @@
 //! Looks up the directions that a command names, and refuses plans that belong to another active region.
 
+use crate::decide::condition::is_dormant;
 use crate::decide::context::Inputs;
-use crate::decide::new_side::is_dormant;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::service_state::Traffic;
 use crate::decide::regions::stored::open_incident;

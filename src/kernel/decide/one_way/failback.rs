@@ -1,7 +1,8 @@
 //! Treats a failback as an ordinary move, with the sides of each replication pair swapped.
 
+use crate::decide::condition::is_dormant;
 use crate::decide::context::Inputs;
-use crate::decide::new_side::{is_dormant, new_side_incident};
+use crate::decide::one_way::new_side::new_side_incident;
 use crate::detect::monitor::Monitor;
 use crate::journal::state::ledger::Ledger;
 use crate::model::{HumanDuration, Plan, PlanName, ReplicationEvidence, ReplicationPair, ScenarioSettings, Settings};
@@ -23,7 +24,6 @@ pub(crate) fn scenario_moved_by(
     ledger: &Ledger,
     plan: &Plan,
 ) -> Option<(ScenarioSettings, MoveKind)> {
-    let (settings, ledger) = (settings, ledger);
     let find = |matches: &dyn Fn(&ScenarioSettings, &PlanName) -> bool| {
         let away = settings.scenarios.iter().map(|scenario| (scenario, &scenario.plan, MoveKind::Away));
         let back = settings.scenarios.iter().map(|scenario| (scenario, &scenario.failback, MoveKind::Back));
