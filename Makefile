@@ -32,7 +32,7 @@ AT_NIGHT := $(shell grep '^[a-z]' tests/it/at_night.txt)
 # The tests of declared services that play only a tenth without SIM_FULL. CI plays all histories that were once wrong,
 # one of each shape, and a seeded share of the pairs of faults. The night plays everything.
 HISTORIES := tests::random:: simulation::tests::pairs::
-CASES := $(HISTORIES) cases::pairs:: cases::every_command:: cases::formats::
+CASES := $(HISTORIES) cases::pairs:: cases::every_command:: cases::formats:: one_way::seeds::
 
 # The time limit ends a test that hangs.
 CARGO_TEST := timeout --foreground 60m cargo test $(CARGO_FLAGS) --no-fail-fast --quiet
@@ -79,6 +79,7 @@ test-simulator:
 	@SIM_FULL=1 SIM_HISTORIES=1 SIM_DRAWN=20 $(PHASE) histories $(CARGO_TEST) --lib -- $(HISTORIES)
 	@SIM_FULL=1 $(PHASE) leadership $(CARGO_TEST) --test engine -- leadership_seeded::
 	@SIM_FULL=1 SIM_SEEDS=500 $(PHASE) seeds $(CARGO_TEST) --test sim -- seeds_
+	@SIM_FULL=1 SIM_SEEDS=125 $(PHASE) 'one-way seeds' $(CARGO_TEST) --lib -- one_way::seeds::histories_
 
 clippy:
 	@$(PHASE) clippy cargo clippy $(CARGO_FLAGS) --all-targets -- --$(WARNINGS) warnings
@@ -94,8 +95,8 @@ advisories: ## Known vulnerabilities of the dependencies; fails without their da
 rustdoc: ## The documentation of the Rust API, in target/doc; a wrong link fails
 	@WARNINGS=deny RUSTDOC='$(CURDIR)/tests/rustdoc.sh' $(CARGO_TEST) --doc
 
-cases: ## Each pair of faults, each command, each stored format and ten histories of each shape, on declared services
-	@SIM_FULL=1 cargo test $(CARGO_FLAGS) --quiet --lib -- $(CASES)
+cases: ## Each pair of faults, each command, each stored format and ten histories of each shape, and 2,500 of a hand-written scenario
+	@SIM_FULL=1 SIM_SEEDS=2500 cargo test $(CARGO_FLAGS) --quiet --lib -- $(CASES)
 
 servers: check-long-requirements ## The tests on servers that CI leaves out: tests/it/at_night.txt (as root)
 	@tests/fleet/install.sh long

@@ -25,7 +25,7 @@
 //! | S12 | `check/mod.rs`, `check_ledger_matches`, whenever no write is pending; `sim.rs`, `check_replay` |
 //! | S13 | `driver.rs`, `check_command_journaled`. The audit chain is tested with the store (`src/store/tests`) |
 //! | S14 | not here: the engines hold no secrets |
-//! | S16, S17, L4 | `data/checker.rs`, in a separate simulation whose databases have content |
+//! | S16, S17, L4 | not here: they need databases with content (`simulation/tests/cases/one_way` in the main crate) |
 //! | L5 | the simulator of declared services, in the main crate's `simulation` |
 //! | L6, S19 | not here: `decide/placement/model_check`, in every history of a small world |
 //! | L1 | `sim.rs`, `check_detection_budget`: fault-free outages, including a leader crash |
@@ -37,7 +37,6 @@
 //! `stored.rs` the stored bytes with samples.
 
 mod check;
-mod data;
 mod driver;
 mod executor;
 mod fixtures;

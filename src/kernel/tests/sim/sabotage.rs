@@ -15,7 +15,7 @@ fn expected_promises(sabotage: Sabotage) -> &'static [&'static str] {
         Sabotage::QuorumCount => &["S4", "S5"],
         Sabotage::IntentOrder => &["S2"],
         Sabotage::RpoGuard => &["S5"],
-        other => unreachable!("{other:?} is for the simulation in `data`"),
+        other => unreachable!("{other:?} needs databases with content"),
     }
 }
 
