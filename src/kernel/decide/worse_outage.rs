@@ -10,6 +10,7 @@ use crate::decide::incident::{self, close_as_replaced};
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::worsening::{new_faults, unobserved_parts};
 use crate::decide::placement::service_state::{ACTIVE, Answer, Outage, OutageStage, Run, Writes};
+use crate::decide::placement::work::is_rejoin_way_out;
 use crate::decide::regions::stored::{Direction, open_incident, wake_at};
 use crate::decide::state::ToldWayOut;
 use crate::model::{Alert, AlertCause, AlertKey, Importance, NoticeKind, Now, PolicyDecision, ScenarioSettings, Truth};
@@ -73,8 +74,14 @@ pub(crate) fn remind_of_refusal(cx: &mut DecideContext<'_>, now: Now, directions
 pub(crate) fn page_new_way_out(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>) {
     let (member, directions) = (&assessment.member, &assessment.directions);
     let earlier = cx.decider.state_mut(directions[0].index).told_way_out.take();
-    if member.outage.is_some() && matches!(member.run, Some(Run::Reinstate { .. })) {
-        // If the outage outlasts this attempt to stay, the other ways out are news again.
+    let is_at_work = match member.run {
+        Some(Run::Reinstate { .. }) => true,
+        // Any command would end the rejoin after which the service can move with all its writes.
+        Some(Run::Rejoin { is_stopped: false, .. }) => is_rejoin_way_out(member),
+        _ => false,
+    };
+    if member.outage.is_some() && is_at_work {
+        // If the outage outlasts this attempt, the other ways out are news again.
         let forgotten = earlier.map(|told| ToldWayOut { offer: None, confirmed_at: now.mono, ..told });
         cx.decider.state_mut(directions[0].index).told_way_out = forgotten;
         return;

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::decide::placement::observe::fences::only_makes_read_only;
-use crate::decide::placement::observe::servers;
+use crate::decide::placement::observe::held_up::is_overdue;
 use crate::decide::regions::stored::Direction;
 use crate::event::EngineEffect;
 use crate::journal::queries::is_paused;
@@ -12,7 +11,7 @@ use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::StepIndex;
 use crate::model::{
-    Applied, CallOutcome, EffectKind, Health, JournalEntry, Now, Observed, Phase, RunId, RunResult, StepCall, StepEnd,
+    Applied, CallOutcome, EffectKind, JournalEntry, Now, Observed, Phase, RunId, RunResult, StepCall, StepEnd,
 };
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
@@ -39,7 +38,7 @@ pub(crate) fn drive_abort(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver
     }
     let run = cx.journal.run(&driver.run);
     let is_unanswered = |step: StepIndex| matches!(run.steps[step].state, StepState::Undone(Applied::Unknown { .. }));
-    let is_futile = run.steps_with(EffectKind::Fence).any(is_unanswered) && holds_up_failover(cx, now, run);
+    let is_futile = run.steps_with(EffectKind::Fence).any(is_unanswered) && is_awaited(cx, run);
     let compensate = run.is_undoing() && !is_futile;
     match compensate.then(|| next_to_undo(run, &cx.runs.relied_on)).flatten() {
         Some(index) => {
@@ -58,17 +57,17 @@ pub(crate) fn drive_abort(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver
     }
 }
 
-/// True if the run is the switchover of an outage, and no database answers where it began. That may be the effect of its
-/// fences, so one call tries to lift them. If that gets no answer either, the region is lost, and each further call would
-/// keep the customers waiting for the failover. The decision lifts the fences if the region returns first.
+/// True if the clients of a declared service are down while this move is undone. No recovery starts before it has ended.
 ///
-/// The same holds for a planned switchover whose fences do not hide a server. Its outage is not even reported until it ends.
-fn holds_up_failover(cx: &RunContext<'_>, now: Now, run: &RunLedger) -> bool {
-    let inputs = cx.inputs();
-    (run.is_outage_switchover() || (run.is_planned_switchover() && only_makes_read_only(run)))
-        && Direction::named(cx.settings, inputs, &run.scenario).is_some_and(|direction| {
-            servers::Observed::new(inputs, now, direction).sources().all(|source| source.health() == Some(Health::Down))
-        })
+/// Such an undo gets the deadline of every wait between runs. A target that is silent for that long is probably lost with
+/// its region, and each further call would keep the clients waiting for minutes. To give up cannot make a second primary:
+/// the fence stays recorded, and the decision lifts it if its region returns first.
+fn is_awaited(cx: &RunContext<'_>, run: &RunLedger) -> bool {
+    let has_fenced = run.steps_with(EffectKind::Fence).any(|step| run.steps[step].attempts > 0);
+    !run.is_drill()
+        && (has_fenced || cx.journal.ledger().open_incident(&run.scenario).is_some())
+        && Direction::named(cx.settings, cx.inputs(), &run.scenario)
+            .is_some_and(|direction| direction.active_move(cx.journal.ledger()).is_some())
 }
 
 fn drive_undo(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) -> bool {
@@ -151,8 +150,9 @@ pub(crate) fn on_undo_outcome(cx: &mut RunContext<'_>, now: Now, driver: &mut Dr
         }
     };
     let in_doubt = matches!(outcome, Applied::Unknown { .. });
-    let may_help = (in_doubt && !holds_up_failover(cx, now, cx.journal.run(&driver.run)))
-        || matches!(outcome, Applied::Refused { again: true, .. });
+    let run = cx.journal.run(&driver.run);
+    let is_out_of_time = is_awaited(cx, run) && is_overdue(cx.inputs(), now, run, undoing.index);
+    let may_help = (in_doubt && !is_out_of_time) || matches!(outcome, Applied::Refused { again: true, .. });
     if undoing.tries < MAX_UNDO_CALLS && may_help {
         driver.undo.current = Some(UndoAttempt { call: None, in_doubt, until: now.mono + RETRY_DELAY, ..undoing });
         return;

@@ -11,7 +11,7 @@ use crate::backtest::driver::CallReply;
 use crate::simulation::script::{RouterState, StepBehavior, StepStatement};
 use kernel::journal::state::run::RunLedger;
 use kernel::model::execution::drill::is_or_comes_from;
-use kernel::model::{Applied, Blocker, CallOutcome, Observed, Outputs, Phase, Settings, StepCall, Verified};
+use kernel::model::{Applied, Blocker, CallOutcome, MonoTime, Observed, Outputs, Phase, Settings, StepCall, Verified};
 
 /// The duration of a call that does not wait.
 const CALL_TIME: Duration = Duration::from_millis(10);
@@ -118,6 +118,12 @@ impl World<'_> {
             .any(|change| matches!(change, Change::Route { record: same, to: other } if same == record && other != to))
     }
 
+    fn end_of_same_rejoin(&self, impact: &StepImpact) -> Option<MonoTime> {
+        let [Change::Follow { server, source }] = impact.changes[..] else { return None };
+        let is_same = |work: &Accepted| matches!(work.changes[..], [Change::Follow { server: same, source: other }] if (same, other) == (server, source));
+        self.pending.iter().find(|(_, accepted)| accepted.iter().any(is_same)).map(|(at, _)| *at)
+    }
+
     fn observe_step(&mut self, progress: &Progress) -> Observed {
         let evidence = String::new();
         match self.shows(&progress.impact) {
@@ -200,6 +206,11 @@ impl World<'_> {
             // An estimate may equal the timeout, and then still means that the step succeeds.
             _ => self.steps.usual_time.unwrap_or(call.estimate.min(timeout.saturating_sub(CALL_TIME * 12))),
         };
+        // A server rejoins once. A later run finds that under way, as it does with an agent, and waits for its end.
+        if let Some(done_at) = self.end_of_same_rejoin(impact) {
+            own.progress.done_at = Some(done_at);
+            return;
+        }
         let done_at = self.now + CALL_TIME + time;
         own.progress.done_at = Some(done_at);
         own.progress.undo = impact.changes.iter().filter_map(|change| self.inverse(change)).collect();

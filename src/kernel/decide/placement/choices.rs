@@ -31,7 +31,7 @@ pub(crate) enum Obstacle {
     Down,
     /// Its database is empty, or is not the service's.
     OtherData,
-    /// It fails a requirement, or a veto applies.
+    /// It fails a requirement, a veto applies, or it is half rejoined.
     Unfit,
     /// The clients cannot be sent there, so the attempt would only cut them off.
     Router,
@@ -236,6 +236,8 @@ fn obstacle(member: &ServiceState, id: RegionId) -> Option<Obstacle> {
     let has_failed = id == ACTIVE && member.outage.is_some() && !is_explained;
     match region.fitness {
         _ if matches!(region.data, Data::Empty | Data::Foreign) => Some(Obstacle::OtherData),
+        // The end of its run does not stop the copy, which would make a promoted server a standby again.
+        _ if region.is_half_rejoined => Some(Obstacle::Unfit),
         Fitness::PartMissing => Some(Obstacle::PartMissing),
         _ if !region.database.answers() || (has_failed && region.database == Database::Absent) => Some(Obstacle::Down),
         Fitness::Unfit | Fitness::Vetoed => Some(Obstacle::Unfit),

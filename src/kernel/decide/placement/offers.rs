@@ -117,7 +117,12 @@ fn is_advisable(member: &ServiceState, circumstances: Circumstances, choice: Cho
         // The run has commands of its own unless it is ending, and one that has routed the traffic finishes.
         let has_own_commands = current.to == choice.region && !current.is_ending;
         let is_finishing = current.stage == MoveStage::Routed && member.serves(current.to);
-        is_remedy || (choice.region != ACTIVE && (has_own_commands || is_finishing))
+        // To stay would end a move that advances, for a region whose failure our own fence only hides.
+        let is_futile_stay = choice.region == ACTIVE
+            && circumstances.is_active_likely_to_fail
+            && (current.progress, current.is_ending) == (MoveProgress::Advancing, false)
+            && member[current.to].application == Application::Up;
+        is_remedy || is_futile_stay || (choice.region != ACTIVE && (has_own_commands || is_finishing))
     });
     let is_harmless = !has_copy_ahead(member) || is_harmless_beside_copy(member, circumstances, choice);
     // It would give up what a working database has, for a former primary whose application is not known to work either.

@@ -69,6 +69,8 @@ pub(crate) struct Region {
     pub(crate) succession: Succession,
     /// True if the journal says that it has yet to become a standby.
     pub(crate) awaits_rejoin: bool,
+    /// True while a reprotect overwrites its databases, and the active region is there to let that finish.
+    pub(crate) is_half_rejoined: bool,
     /// True if a move there was given up during this outage. The same holds for an application that is not seen to
     /// work, if the last move left it.
     pub(crate) was_tried: bool,
@@ -386,6 +388,7 @@ impl Region {
             extra: Writes::None,
             succession: Succession::Current,
             awaits_rejoin: false,
+            is_half_rejoined: false,
             was_tried: false,
             is_unlike: false,
             rank: 0,

@@ -129,8 +129,10 @@ fn with_own_journal(member: &ServiceState, decision: &ServiceDecision) -> Requir
             run_in_the_way(member, remedy).map_or(remedy, Action::EndRun)
         }
     };
-    let upkeep: Vec<_> =
+    let mut upkeep: Vec<_> =
         member.others().filter_map(|id| Some((id, upkeep(member, decision.relocation, id, action)?))).collect();
+    // Regions rejoin one at a time. One in which the service has just failed would be no way out of the next outage.
+    upkeep.sort_by_key(|(id, work)| *work == StandbyWork::Rejoin && member[*id].was_tried);
     // No fence starts in a maintenance window.
     let is_left_writable = |id: RegionId| member.is_in_window && member[id].database.takes_writes();
     let conflicts = member.others().filter(|id| is_left_writable(*id) || upkeep.iter().all(|(other, _)| other != id));
@@ -231,26 +233,33 @@ fn is_better_than_nothing(member: &ServiceState, stay: Choice, choices: &[Choice
 /// Returns the reason to end a run that would delay the remedy.
 fn run_in_the_way(member: &ServiceState, remedy: Action) -> Option<Ending> {
     let run = member.run?;
-    let can_wait = matches!(run, Run::AfterMove | Run::Rejoin { .. });
-    let is_futile = match run {
-        Run::Rejoin { is_stopped: true, .. } | Run::AfterMove | Run::Maintenance => true,
-        Run::Rejoin { is_by_operator, .. } => !is_rejoin_way_out(member) || (!is_by_operator && member.outage?.is_late),
-        Run::Reinstate { is_overdue, .. } => {
-            let has_standby = member.others().any(|id| member[id].database == Database::Standby);
-            // Without a database to promote, the run only waits for an application that has failed.
-            let has_done_all = member[ACTIVE].database.can_serve();
-            // With every region lost it delays nothing, and may be calling a name back from a replaced primary.
-            let has_target = member.others().any(|id| member[id].database.answers());
-            (member[ACTIVE].database == Database::Down && has_target) || (is_overdue && (has_standby || has_done_all))
-        }
-        Run::Move(_) | Run::Other => false,
-    };
+    let is_upkeep = matches!(run, Run::AfterMove | Run::Rejoin { .. });
     let is_confirmed = member.outage.is_some_and(|outage| outage.stage == OutageStage::Confirmed);
     match remedy {
-        Action::LiftFence if can_wait => Some(Ending::ActiveIsFenced),
-        Action::RestoreTraffic if can_wait => Some(Ending::TrafficIsAstray),
-        Action::LiftFence | Action::FailOver(_) if is_confirmed && is_futile => Some(Ending::ActiveIsDown),
+        Action::LiftFence if is_upkeep => Some(Ending::ActiveIsFenced),
+        Action::RestoreTraffic if is_upkeep => Some(Ending::TrafficIsAstray),
+        Action::LiftFence | Action::FailOver(_) if is_confirmed && !may_end_outage(member, run) => {
+            Some(Ending::ActiveIsDown)
+        }
         _ => None,
+    }
+}
+
+/// True if the run is itself a way out of the outage, and has not used up its time. Any other gives way at once.
+fn may_end_outage(member: &ServiceState, run: Run) -> bool {
+    match run {
+        Run::AfterMove | Run::Maintenance => false,
+        // A copy may take many times its estimate and still meet the RTO, so that is its deadline.
+        Run::Rejoin { is_by_operator, is_stopped } => {
+            let is_late = member.outage.is_some_and(|outage| outage.is_late);
+            is_rejoin_way_out(member) && !is_stopped && (is_by_operator || !is_late)
+        }
+        Run::Reinstate { is_overdue, .. } => {
+            // With every region lost it delays nothing, and may be calling a name back from a replaced primary.
+            let has_target = member.others().any(|id| member[id].database.answers());
+            !has_target || (!is_overdue && member[ACTIVE].database != Database::Down)
+        }
+        Run::Move(_) | Run::Other => true,
     }
 }
 

@@ -165,6 +165,11 @@ impl RunLedger {
             .any(|step| matches!(self.steps[step].state, StepState::Ended(StepEnd::Skipped { .. })))
     }
 
+    /// Returns how many attempts of the step the router has refused.
+    pub(super) fn route_refusals(&self, index: StepIndex) -> u32 {
+        self.refused_routes.iter().find(|(step, _)| *step == index).map_or(0, |(_, refusals)| *refusals)
+    }
+
     /// True if a step that follows a promotion may have sent clients or workers to the promoted server. In a plan that
     /// has no step for the traffic, any call may do that.
     pub(crate) fn may_have_sent_writers(&self) -> bool {
@@ -172,7 +177,10 @@ impl RunLedger {
         let may_have_acted = |index: &StepIndex| match &self.plan.steps[*index].work {
             Work::Action(spec) => {
                 let is_refused = matches!(self.steps[*index].state, StepState::Applied(Applied::Refused { .. }));
-                let was_sent = self.steps[*index].attempts > u32::from(is_refused) || self.is_done(*index);
+                // A router that refuses moves no client, however often it is asked. If that counted, the promotion's
+                // own write could pass for a client's, and the healthy old side would stay fenced.
+                let refusals = self.route_refusals(*index).max(is_refused.into());
+                let was_sent = self.steps[*index].attempts > refusals || self.is_done(*index);
                 was_sent
                     && match spec.effect {
                         EffectKind::Route | EffectKind::Scale => true,

@@ -96,6 +96,9 @@ pub struct RunLedger {
     /// The stopped steps whose target refused them, each with the newer epoch that the target holds.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) newer_epochs: Vec<(StepIndex, Epoch)>,
+    /// The changes of the traffic that the router has refused, each with the number of such attempts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) refused_routes: Vec<(StepIndex, u32)>,
     /// False only while the snapshot of an earlier release is being read.
     #[serde(default)]
     pub(crate) has_working_fields: bool,
@@ -240,6 +243,7 @@ impl RunLedger {
             stops: Vec::new(),
             rechecks: Vec::new(),
             newer_epochs: Vec::new(),
+            refused_routes: Vec::new(),
             has_working_fields: true,
             was_stranded: false,
             accepted: Vec::new(),
@@ -566,6 +570,13 @@ impl RunLedger {
         };
         step.state = next;
         step.changed = Some(at);
+        if let JournalEntry::StepApplied { outcome: Applied::Refused { .. }, .. } = entry
+            && crate::plan::moves::effect(&self.plan.steps[index]) == Some(EffectKind::Route)
+        {
+            let refusals = self.route_refusals(index) + 1;
+            self.refused_routes.retain(|(step, _)| *step != index);
+            self.refused_routes.push((index, refusals));
+        }
         if let JournalEntry::StepUnparked { accepted: true, .. } = entry {
             self.accepted.extend(self.guard_stop(index));
         }

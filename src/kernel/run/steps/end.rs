@@ -22,7 +22,7 @@ use crate::run::context::RunContext;
 use crate::run::state::activity::{Activity, ActivityState};
 use crate::run::state::driver::Driver;
 use crate::run::steps::growth::{can_serve_short, page_short_capacity};
-use crate::run::steps::retry::{is_optional, may_resume};
+use crate::run::steps::retry::{accompanies_recovery, is_optional, may_resume};
 use crate::run::title::step_title;
 use crate::wording::steps::{StepFailure, with_service_name};
 use crate::wording::stops::{Resumption, StepCommands, Stop};
@@ -95,7 +95,7 @@ fn may_refusal_pass(cx: &RunContext<'_>, driver: &Driver, index: StepIndex) -> b
     let run = cx.journal.run(&driver.run);
     let step = &run.plan.steps[index];
     let is_of_move = |effect| !matches!(effect, EffectKind::Call | EffectKind::Notify) || is_router_check(step);
-    run.restores_service()
+    (run.restores_service() || accompanies_recovery(cx.journal.ledger(), run))
         && cx.settings.scenario(&run.scenario).is_some_and(|scenario| scenario.declared_direction().is_some())
         && step.work.action().is_some_and(|spec| is_of_move(spec.effect) && spec.repeat != Repeat::Never)
         && step.on_error == OnError::Park
@@ -257,7 +257,8 @@ pub(crate) fn cancel_instead_of_stop(
     let is_lifting = run.is_own_reinstatement() && !run.promotions().all(|step| run.is_done(step));
     let is_fence = is_lifting || (is_standby_run(cx.inputs(), run) && !run.purpose.is_upkeep());
     // In an outage, the failover in its place would need the router too.
-    let awaits_router = run.is_outage_switchover() && is_router_check(&run.plan.steps[index]);
+    let is_for_outage = run.is_outage_switchover() || accompanies_recovery(cx.journal.ledger(), run);
+    let awaits_router = is_for_outage && is_router_check(&run.plan.steps[index]);
     let is_switchover = run.is_switchover() && !run.may_have_promoted() && !awaits_router;
     let is_cancelled = is_reversible && (is_switchover || is_fence);
     (is_cancelled || run.is_scheduled()) && abort_at(cx, now, driver, index, reason)
@@ -299,7 +300,8 @@ pub(crate) fn time_out(
     if run.purpose.is_upkeep() && !is_optional(&run.plan.steps[index]) && abort_at(cx, now, driver, index, &reason) {
         return;
     }
-    let recheck = Some(phase).filter(|phase| may_resume(cx.journal.run(&driver.run), index, *phase));
+    let recheck =
+        Some(phase).filter(|phase| may_resume(cx.journal.ledger(), cx.journal.run(&driver.run), index, *phase));
     fail_or_stop(cx, now, driver, index, reason, recheck);
 }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::journal::hash::fnv1a;
+use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::{Applied, EffectKind, MonoTime, OnError, Phase, Repeat, Retry, Step};
@@ -80,14 +81,21 @@ pub(crate) fn response_deadline(run: &RunLedger, index: StepIndex, activity: &Ac
     activity.deadline.map(|deadline| if is_brief { deadline.minus(shorter_by) } else { deadline })
 }
 
+/// True if the run goes along with a move that is to end another member's outage. It looks planned, because its own
+/// service works. But if it gave up or waited for a person where its lead tries again, the whole unit would.
+pub(super) fn accompanies_recovery(ledger: &Ledger, run: &RunLedger) -> bool {
+    ledger.lead_of(run).is_some_and(|lead| lead.has_outage() && lead.restores_service())
+}
+
 /// True if the step may resume automatically after timing out in this phase.
-pub(crate) fn may_resume(run: &RunLedger, index: StepIndex, phase: Phase) -> bool {
+pub(crate) fn may_resume(ledger: &Ledger, run: &RunLedger, index: StepIndex, phase: Phase) -> bool {
+    let is_awaited = !run.is_planned() || run.has_begun_move() || accompanies_recovery(ledger, run);
     let (step, ledger) = (&run.plan.steps[index], &run.steps[index]);
     let is_once = step.work.action().is_some_and(|spec| spec.repeat == Repeat::Never);
     let was_refused = matches!(ledger.state, StepState::Applied(Applied::Refused { .. }));
     let may_send = ledger.attempts == 0 || (step.retry.is_unlimited() && (!is_once || was_refused));
     // A planned move must not start unexpectedly hours later.
-    (phase == Phase::Verify || may_send) && (!run.is_planned() || run.has_begun_move()) && !run.is_drill()
+    (phase == Phase::Verify || may_send) && is_awaited && !run.is_drill()
 }
 
 /// Returns an exponential, capped backoff with jitter between 50% and 100%, so that runs that were throttled together

@@ -1,61 +1,37 @@
 //! Ends the waits of one run for another. They all have one deadline: the other run is *held up* once every step that it
-//! could work on is overdue.
+//! could work on is overdue (`observe::held_up`).
 //!
 //! | the run waits for | which is held up | and then |
 //! |---|---|---|
 //! | a fence, a resize or a rejoin of the same server | (a rejoin need not be) | that run is ended, and stays owed |
 //! | a member that still prepares for a common step | and is down in every region | the step begins without it |
 //! | a member that is to change a name for both | and is down in every region | this run changes the name |
+//! | an aborted move that undoes its steps | at a target that is silent | that run ends (`undo`), and the decision sets right what is left |
+//! | a return to the active region | in a confirmed outage | the decision ends that run, if another region answers |
 //!
 //! No step is ever skipped for that. A run that goes on makes its own fences, and passes its own gates.
-
-use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::placement::choices::own_choice;
 use crate::decide::placement::decision::can_turn_back;
 use crate::decide::placement::observe::assess;
-use crate::decide::placement::observe::run::overrun_time;
+use crate::decide::placement::observe::held_up::{FIRST_ACCEPTANCE, is_held_up, open_steps};
 use crate::decide::placement::service_state::{ACTIVE, MoveProgress, MoveStage};
 use crate::decide::placement::situation::Phase;
 use crate::decide::regions::stored::is_standby_run;
 use crate::journal::state::ledger::Ledger;
-use crate::journal::state::run::{RunLedger, StepState};
+use crate::journal::state::run::RunLedger;
 use crate::model::indexes::StepIndex;
-use crate::model::{AbortCause, AdjustmentKind, Applied, EffectKind, Gate, Now, StopReason, Work};
+use crate::model::{AbortCause, AdjustmentKind, EffectKind, Gate, Now, StopReason, Work};
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
 use crate::run::guards::evaluate::{CheckContext, RunGuards};
 use crate::run::state::driver::Driver;
 use crate::wording::endings::AbortReason;
 
-/// The time that a step gets until its target has accepted a change.
-const FIRST_ACCEPTANCE: Duration = Duration::from_secs(10);
-
-/// True once another run need not wait for this step, which is ready. A step that waits for a person is never overdue.
-fn is_overdue(inputs: Inputs<'_>, now: Now, run: &RunLedger, step: StepIndex) -> bool {
-    let allowed = match (&run.plan.steps[step].work, &run.steps[step].state) {
-        (Work::VerifyProbe { .. }, _)
-        | (Work::Action(_), StepState::Intended | StepState::Applied(Applied::Accepted { .. })) => {
-            overrun_time(inputs, run, step)
-        }
-        (Work::Action(_), _) => FIRST_ACCEPTANCE,
-        _ => return false,
-    };
-    now.wall.since(run.ready_at(step)) >= allowed
-}
-
-fn open_steps(run: &RunLedger) -> impl Iterator<Item = StepIndex> {
-    run.step_indexes().filter(|step| !run.steps[*step].is_finished() && run.is_step_ready(*step))
-}
-
 /// Returns the open steps that wait for no other run.
 pub(super) fn free_steps(ledger: &Ledger, driver: &Driver, run: &RunLedger) -> impl Iterator<Item = StepIndex> {
     open_steps(run).filter(move |step| driver.waits_for(ledger, *step).is_none())
-}
-
-fn is_held_up(inputs: Inputs<'_>, now: Now, run: &RunLedger, steps: impl Iterator<Item = StepIndex>) -> bool {
-    run.paused.is_none() && steps.map(|step| is_overdue(inputs, now, run, step)).min() == Some(true)
 }
 
 /// Ends the fence, the resize or the rejoin that keeps this step from bringing a service back. Returns true if it did.
@@ -111,6 +87,18 @@ pub(super) fn is_worth_turning_back(inputs: Inputs<'_>, now: Now, run: &RunLedge
     };
     run.abort.is_none()
         && RunGuards::new(inputs, now, run, route, Gate::BeforeTraffic).is_some_and(fails)
+        && assess(inputs.settings, inputs, now, &run.service).is_some_and(|own| can_turn_back(&own.unit.situation))
+}
+
+/// True if the member only waits for its application in the target region, and the decision could still take the whole
+/// unit back. It does that after half of the RTO. A service that comes `after` another may need that one's name first.
+pub(super) fn is_worth_awaiting(inputs: Inputs<'_>, now: Now, driver: &Driver) -> bool {
+    let (ledger, run) = (inputs.ledger, &inputs.ledger.runs[&driver.run]);
+    run.restores_service()
+        && run.interrupted_at().is_some_and(|since| now.wall.since(since) < run.rto.get())
+        && inputs.decider.service(&run.service).is_none_or(|service| service.after.is_empty())
+        && free_steps(ledger, driver, run).next().is_some()
+        && awaits_only_application(ledger, driver, run)
         && assess(inputs.settings, inputs, now, &run.service).is_some_and(|own| can_turn_back(&own.unit.situation))
 }
 

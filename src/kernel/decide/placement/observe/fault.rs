@@ -22,7 +22,8 @@ use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::{ScenarioIndex, StepIndex};
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{
-    Applied, Arguments, EffectKind, Health, MonoTime, Now, Plan, Role, ScenarioSettings, Truth, Verdict,
+    Applied, Arguments, EffectKind, Health, MonoTime, Now, Plan, Purpose, Requester, Role, ScenarioSettings, Truth,
+    Verdict,
 };
 use crate::plan::application::{application_probes, grow_beside_promotion};
 use crate::wording::placement::UnprovenBenefit;
@@ -103,10 +104,20 @@ pub(crate) fn unproven_benefit(inputs: Inputs<'_>, now: Now, index: ScenarioInde
     Some(UnprovenBenefit { active: direction.pair.from.clone(), standby: direction.pair.to.clone() })
 }
 
+/// True for the switchover of an outage, and for the run of a member that has gone along with one.
+pub(super) fn is_for_application(inputs: Inputs<'_>, run: &RunLedger) -> bool {
+    let Purpose::Switchover { by: Requester::SharedDatabase { service } } = &run.purpose else {
+        return run.is_outage_switchover();
+    };
+    let mut earlier = inputs.ledger.runs.newest(Some(run.id.clone()));
+    earlier.find(|lead| lead.service == *service).is_some_and(|lead| lead.is_outage_switchover())
+}
+
 /// True if the outage is what a move has left behind. The rest of the unit has arrived, so that move could not be given up
 /// for another region, as that of one service would have been.
 ///
 /// After a planned move, the application worked in the old region until we stopped it, which speaks for the way back.
+/// Not so if another member's application had failed there: the unit would go back and forth between two outages.
 /// After a failover, it has never worked here, and each other region gets its one try.
 fn follows_failed_move(inputs: Inputs<'_>, direction: Direction<'_>, incident: &Incident) -> bool {
     let way_here = |run: &RunLedger| {
@@ -119,7 +130,7 @@ fn follows_failed_move(inputs: Inputs<'_>, direction: Direction<'_>, incident: &
         |run| {
             let is_way_back = way_here(&run).is_some_and(|way| way.pair.from == direction.pair.to);
             run.is_superseded()
-                && if run.is_switchover() { run.is_planned_switchover() && is_way_back } else { !is_way_back }
+                && if run.is_switchover() { is_way_back && !is_for_application(inputs, &run) } else { !is_way_back }
         },
     )
 }

@@ -6,6 +6,7 @@ pub(crate) mod control;
 pub(crate) mod delays;
 pub(crate) mod fault;
 pub(crate) mod fences;
+pub(crate) mod held_up;
 pub(crate) mod identity;
 pub(crate) mod local_failover;
 pub(crate) mod lost_primary;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::decide::context::Inputs;
 use crate::decide::placement::decided::{Progress, UnitKey};
 use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::service_state::Traffic;
 use crate::decide::regions::stored::Direction;
 use crate::journal::state::run::RunLedger;
 use crate::model::response::service_roles::PendingReason;
@@ -46,10 +47,17 @@ pub(crate) fn arrived_member<'a>(inputs: Inputs<'a>, now: Now, direction: Direct
             || (observed.targets().all(|target| target.role() != Some(Role::Replica))
                 && has_last_run_promoted(inputs, direction))
     };
+    // Another member's arrival says nothing about the databases of a service that shares only a name with it. But once
+    // its own run has promoted them, and that name has taken its clients along, it has no way back without the unit.
+    let has_followed_name = || {
+        Observed::new(inputs, now, direction).traffic(&direction.pair.to) == Traffic::Here
+            && has_last_run_promoted(inputs, direction)
+    };
     arrived
         .iter()
         .filter(|other| {
-            units.covers(other, service) || (!units.shares_only_traffic(other, service) && has_promoted_own())
+            units.covers(other, service)
+                || (has_promoted_own() && (!units.shares_only_traffic(other, service) || has_followed_name()))
         })
         .filter_map(|other| roles.get(other))
         .find(|roles| roles.moved_at > moved_at)

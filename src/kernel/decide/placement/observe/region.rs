@@ -3,6 +3,7 @@
 use crate::decide::context::Inputs;
 use crate::decide::guards::guard::GuardContext;
 use crate::decide::guards::target::{StandbyApplication, fitness_guards};
+use crate::decide::placement::observe::fault::is_for_application;
 use crate::decide::placement::observe::fences::is_target_cut_off;
 use crate::decide::placement::observe::identity::data;
 use crate::decide::placement::observe::parts::{has_standby_application_failed, machines};
@@ -12,8 +13,9 @@ use crate::decide::placement::observe::writes::{Measurement, measure};
 use crate::decide::placement::service_state::{Application, Database, Fitness, Region, Replication, Traffic};
 use crate::decide::regions::stored::{Direction, last_move};
 use crate::journal::state::run::RunLedger;
+use crate::model::indexes::StepIndex;
 use crate::model::response::service_roles::{Consent, PendingReason};
-use crate::model::{Health, Now, Symptom};
+use crate::model::{EffectKind, Health, Now, Symptom};
 
 /// Describes the direction's `to`. `directions` are the service's active directions.
 pub(super) fn observe_region(
@@ -49,6 +51,7 @@ pub(super) fn observe_region(
         machines: machines(inputs, now, direction, &direction.pair.to),
         fitness: fitness(inputs, now, direction, application),
         awaits_rejoin: direction.pending(inputs.ledger).is_some(),
+        is_half_rejoined: replication != Replication::FromActive && is_being_overwritten(inputs, now, direction),
         was_tried: direction.was_tried(inputs, directions) || is_doubtful,
         is_unlike: is_unlike(&direction) && !database.takes_writes() && !directions.iter().all(is_unlike),
         ..Region::new(database, traffic)
@@ -64,11 +67,27 @@ pub(super) fn observe_region(
     (region, measurement)
 }
 
-/// True if the last move left the direction's `to` because an application had failed there.
+/// True if a reprotect of any member has begun to overwrite the databases in the direction's `to`, and has its source.
+fn is_being_overwritten(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    let overwrites = |member: Direction<'_>| {
+        let Some(run) = member.active_run(inputs.ledger).filter(|run| run.is_reprotect() && !run.is_failing()) else {
+            return false;
+        };
+        let is_under_way = |step: StepIndex| {
+            run.may_have_changed(step) && !run.is_done(step) && run.plan.steps[step].terms.adjustment().is_none()
+        };
+        run.steps_with(EffectKind::Call).any(is_under_way) && Observed::new(inputs, now, member).source().can_serve()
+    };
+    direction.pending(inputs.ledger).is_some()
+        && !direction.scenario.replication.is_empty()
+        && direction.sharing(inputs.settings, inputs).chain([direction]).any(overwrites)
+}
+
+/// True if the last move left the direction's `to` because the application of any member had failed there.
 fn was_left_for_application(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {
-    let run = last_move(inputs, direction).filter(|run| run.is_outage_switchover());
-    let left = run.and_then(|run| Direction::named(inputs.settings, inputs, &run.scenario));
-    left.is_some_and(|left| left.pair.from == direction.pair.to)
+    let Some(run) = last_move(inputs, direction) else { return false };
+    let left = Direction::named(inputs.settings, inputs, &run.scenario);
+    left.is_some_and(|left| left.pair.from == direction.pair.to) && is_for_application(inputs, run)
 }
 
 fn fitness(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, application: Application) -> Fitness {
