@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::decide::downtime::{Downtime, DowntimeLimits};
+use crate::decide::placement::conflict::Conflict;
 use crate::decide::placement::service_state::RegionId;
-use crate::decide::placement::work::Conflict;
 use crate::detect::voting::quorum_loss::Outage;
 use crate::model::{MonoTime, ProbeName, Truth};
 

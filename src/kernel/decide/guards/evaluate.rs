@@ -9,11 +9,11 @@ use crate::decide::guards::limits::{flapping_guard, limit_guards, unless_approve
 use crate::decide::guards::target::target_guards;
 use crate::decide::maintenance::maintenance_hold;
 use crate::decide::placement::advice::conflict_report;
+use crate::decide::placement::conflict::Conflict;
 use crate::decide::placement::observe::assess;
 use crate::decide::placement::observe::control::control;
 use crate::decide::placement::observe::fault::{settled_at, standby_recovered_at};
 use crate::decide::placement::service_state::{ACTIVE, Control};
-use crate::decide::placement::work::Conflict;
 use crate::decide::regions::all_active::is_reopened;
 use crate::decide::regions::following::awaited_run;
 use crate::decide::replication::replica_veto::replica_veto;

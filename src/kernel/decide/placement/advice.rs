@@ -8,6 +8,7 @@ use crate::decide::deadline::loss_near_rpo;
 use crate::decide::guards::target::{data_loss_hold, member_loss_hold};
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::choices::{Choice, Obstacle};
+use crate::decide::placement::conflict::Conflict;
 use crate::decide::placement::observe::circumstances::circumstances;
 use crate::decide::placement::observe::control::{MAX_EPOCH, other_daemon, unknown_epoch};
 use crate::decide::placement::observe::servers::{Observed, missing_databases};
@@ -20,7 +21,6 @@ use crate::decide::placement::offers::{
 use crate::decide::placement::service_state::{
     ACTIVE, Database, Fitness, MoveProgress, MoveStage, RegionId, Replication, Router, Traffic, Writes,
 };
-use crate::decide::placement::work::Conflict;
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
 use crate::decide::replication::replica_veto::replica_veto;

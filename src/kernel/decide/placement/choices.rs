@@ -136,7 +136,8 @@ impl Choices {
             .apart
             .and_then(|place| member.region_at(place))
             .is_some_and(|other| member.clients(other) == Clients::AtOther);
-        // Its run finishes whatever is chosen, and would end the run that takes this service back.
+        // Another service on this database has already switched its traffic, and such a move always finishes. It would
+        // cancel our return, so we cannot stay.
         let has_other_routed = member.current_move().is_some_and(|own| own.progress != MoveProgress::Advancing)
             && situation.members.iter().any(|other| {
                 other.router == Router::Works

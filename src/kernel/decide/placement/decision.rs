@@ -5,9 +5,9 @@
 
 use crate::decide::placement::adoption::adopted_place;
 use crate::decide::placement::choices::{Choice, Choices, needs_router, own_choice};
+use crate::decide::placement::ending::{Ending, ending, may_replace};
 use crate::decide::placement::service_state::{
-    ACTIVE, Database, Fitness, Machines, Move, MoveKind, MoveProgress, MoveStage, OutageStage, RegionId, Router,
-    ServiceState, UnitRegionId, Writes,
+    ACTIVE, Machines, Move, MoveKind, MoveProgress, MoveStage, RegionId, Router, ServiceState, UnitRegionId, Writes,
 };
 use crate::decide::placement::situation::{Phase, ServiceId, Situation, UnitMove};
 
@@ -45,34 +45,6 @@ pub(crate) enum Relocation {
     Adopt(RegionId),
     /// The move under way is ended. The next decision follows from the state that it leaves.
     GiveUp(Ending),
-}
-
-/// The reason for which a run is ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ending {
-    /// The active region is down, so finishing this run would only delay the failover.
-    ActiveIsDown,
-    /// The active database is fenced, and the run that lifts the fence cannot start beside this one.
-    ActiveIsFenced,
-    /// A name leads to a region that cannot serve, and the run that corrects it cannot start beside this one.
-    TrafficIsAstray,
-    /// The rest of the unit moves, and this run keeps the service from going along.
-    UnitMoves,
-    /// A switchover cannot finish without the database that it leaves.
-    SourceIsLost,
-    /// Only a failover can still meet the RTO.
-    OutOfTime,
-    /// The fence has failed, and the old database takes writes. A run never repeats a step that has ended, so a new
-    /// failover tries the fence again.
-    FenceFailed,
-    /// The old side has too many new writes to leave behind.
-    Overtaken,
-    /// The loss that a person has accepted can be avoided now.
-    SourceIsBack,
-    /// People have meanwhile moved the service to this third region.
-    OtherServes(RegionId),
-    /// Its target has an obstacle, and this region can serve.
-    BetterChoice(RegionId),
 }
 
 impl Relocation {
@@ -161,7 +133,7 @@ pub(crate) fn failover_objection(member: &ServiceState, choice: Choice) -> Optio
     }
 }
 
-/// Returns the reason to give up the unit's move. Without one it goes on, however slow it is.
+/// Returns the reason to give up the unit's move.
 ///
 /// Once a client has written to the target, no other region is considered: going there would lose those writes, and a
 /// move that is merely stuck loses none.
@@ -235,93 +207,4 @@ fn is_other_target_lost(situation: &Situation, lead: ServiceId) -> bool {
             && (member[ACTIVE].database.can_serve() || member.is_fenced_by_daemon())
     };
     !is_lost(situation.member(lead)) && situation.members.iter().any(is_lost) && situation.members.iter().all(can_stay)
-}
-
-/// Returns the reason to end a move. The first arm that applies counts.
-///
-/// A move whose change of the traffic was accepted always finishes, because the clients will arrive at its target whatever
-/// the daemon does. Before that, it ends if it would take the clients from a region that serves, if its reason has
-/// gone, or if it is in lasting trouble and something better is open.
-fn ending(member: &ServiceState, current: Move, alternatives: &[Choice]) -> Option<Ending> {
-    let target = member[current.to];
-    let is_reversible = current.stage < MoveStage::Promoted && target.database != Database::Writable;
-    let has_lost_database =
-        member.outage.is_some_and(|outage| outage.stage != OutageStage::Passing && !outage.spares_databases);
-    let can_fail_over =
-        target.fitness == Fitness::Ready && target.lacks <= Writes::WithinRpo && member.router == Router::Works;
-    let stay = own_choice(member, ACTIVE);
-    // An operator may take the clients from a region that serves, but has not seen what it takes while the move waits.
-    let is_fresh_order =
-        current.kind == MoveKind::Ordered && matches!(current.progress, MoveProgress::Advancing | MoveProgress::Halted);
-    let rival = member.serving_rivals().find(|id| *id != current.to && !is_fresh_order);
-    // A region that returns in the middle of a move may serve for a moment, until the move stops its application.
-    let is_only_stopped =
-        current.has_stopped_workloads && member[ACTIVE].database.can_serve() && member.has_clients(ACTIVE);
-    let can_stay = (member.serves(ACTIVE) || is_only_stopped) && stay.is_affordable();
-    let is_old_side_fuller = !is_reversible && target.lacks > Writes::WithinRpo && can_stay;
-    match (current.kind, current.progress) {
-        _ if current.stage == MoveStage::Routed => None,
-        _ if rival.is_some() => rival.map(Ending::OtherServes),
-        _ if is_loss_avoidable(member, current) => Some(Ending::SourceIsBack),
-        (MoveKind::Planned, _) if current.stage == MoveStage::Preparing && has_lost_database => {
-            Some(Ending::ActiveIsDown)
-        }
-        (MoveKind::Lossless, _) if is_reversible && current.is_source_lost => Some(Ending::SourceIsLost),
-        (MoveKind::Lossless, MoveProgress::Overdue) if is_reversible && can_fail_over => Some(Ending::OutOfTime),
-        (_, MoveProgress::Advancing | MoveProgress::Halted) => None,
-        (_, MoveProgress::SourceLost) => is_reversible.then_some(Ending::SourceIsLost),
-        (_, MoveProgress::FenceFailed) => Some(Ending::FenceFailed),
-        (_, MoveProgress::Overtaken) => can_stay.then_some(Ending::Overtaken),
-        (MoveKind::Failover, MoveProgress::Stuck | MoveProgress::Overdue) if is_old_side_fuller => {
-            Some(Ending::Overtaken)
-        }
-        (_, MoveProgress::Stuck | MoveProgress::Overdue | MoveProgress::TargetLost) => {
-            let better = alternatives.iter().find(|other| may_replace(member, current, **other))?;
-            Some(Ending::BetterChoice(better.region))
-        }
-    }
-}
-
-/// True if the move gives up writes that were accepted as lost with their database, and the clients can have it again.
-fn is_loss_avoidable(member: &ServiceState, current: Move) -> bool {
-    let (stay, target) = (own_choice(member, ACTIVE), member[current.to]);
-    // A fenced server has not shown that it takes writes. If going back to it has failed once in this outage, a second
-    // try would only send the service back and forth.
-    let can_take_writes =
-        member[ACTIVE].database == Database::Writable || (member.is_fenced_by_daemon() && !target.was_tried);
-    // Until its promotion, the target can still catch up and take over from an application that fails.
-    let is_worth_staying = stay.obstacle.is_none() || (stay.is_offered() && current.stage < MoveStage::Promoted);
-    current.is_acceptance_outdated
-        && can_take_writes
-        && is_worth_staying
-        && member.has_clients(ACTIVE)
-        && target.extra == Writes::None
-        && stay.loss <= Writes::WithinRpo
-}
-
-/// True if the daemon may give up a move that does not finish, in favor of another choice.
-fn may_replace(member: &ServiceState, current: Move, other: Choice) -> bool {
-    let is_lost = current.progress == MoveProgress::TargetLost;
-    if other.region == current.to || other.obstacle.is_some() || member.serves(current.to) {
-        return false;
-    }
-    // An operator's choice stands, unless it leaves the clients at a fence.
-    let has_interrupted = current.stage > MoveStage::Preparing
-        || current.has_stopped_workloads
-        // A restart has left a hold, which cannot be lifted beside this run.
-        || member.is_fenced_by_daemon();
-    let has_cut_off_clients = other.region == ACTIVE
-        && has_interrupted
-        && (member.router == Router::Fails || current.progress == MoveProgress::Overdue);
-    if current.kind == MoveKind::Ordered && !is_lost && !has_cut_off_clients {
-        return false;
-    }
-    if other.region == ACTIVE {
-        let needs_nobody = member[ACTIVE].database.can_serve() || member.is_fenced_by_daemon();
-        return needs_nobody && other.is_affordable() && member.has_clients(ACTIVE);
-    }
-    // What has stopped a step is likely to stop it in a third region too, so that is tried last. A promoted target is
-    // given up only for one within the RPO, because it may yet finish the move.
-    let is_worth_trying = is_lost || (current.progress == MoveProgress::Overdue && member.router == Router::Works);
-    is_worth_trying && (other.is_affordable() || (is_lost && current.stage < MoveStage::Promoted))
 }

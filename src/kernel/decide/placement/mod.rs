@@ -6,9 +6,9 @@
 //! journal ──────────┘                   └─→ offers ─→ advice
 //! ```
 //!
-//! Read `service_state`, `situation`, `choices`, `decision`, `work` and `offers` in that order. They are pure, and know
-//! no clock, probe or text, so `model_check` can search every history of a small world through them. `observe`
-//! builds what they read, and `advice` words what `offers` has selected.
+//! Read `service_state`, `situation`, `choices`, `decision` with `ending`, `work` with `conflict`, and `offers` in that
+//! order. They are pure, and know no clock, probe or text, so `model_check` can search every history of a small world
+//! through them. `observe` builds what they read, and `advice` words what `offers` has selected.
 //!
 //! A *unit* is the services that must move together, because they share a database or a name. Each is a *member* of it.
 //!
@@ -35,12 +35,17 @@
 //! the better choice, and the run ends. North then becomes the target. It would lose more than the RPO, so no run
 //! starts: `offers` selects north for the page, and `advice` words the command with which a person accepts that loss.
 
+pub(crate) mod action;
 mod adoption;
 pub(crate) mod advice;
 pub(crate) mod amount;
 pub(crate) mod choices;
+pub(crate) mod conflict;
 pub(crate) mod decided;
 pub(crate) mod decision;
+pub(crate) mod ending;
+#[cfg(test)]
+mod examples;
 #[cfg(test)]
 mod model_check;
 pub(crate) mod observe;

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
+use crate::decide::placement::action::Action;
 use crate::decide::placement::advice::{conflict_report, first_offer, offers_discard};
+use crate::decide::placement::conflict::{Conflict, breaks_silence};
 use crate::decide::placement::decision::Relocation;
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::control::{can_adopt, take_control, unknown_epoch};
@@ -14,7 +16,7 @@ use crate::decide::placement::offers::Serving;
 use crate::decide::placement::service_state::{
     ACTIVE, Application, Clients, Control, Database, RegionId, Traffic, Writes,
 };
-use crate::decide::placement::work::{Action, Conflict, RequiredWork, breaks_silence};
+use crate::decide::placement::work::RequiredWork;
 use crate::decide::regions::stored::{active_directions, roles_after_move, store_roles, wake_at};
 use crate::decide::sizes::differences::compare_after_move;
 use crate::decide::state::ReportedConflict;

@@ -517,6 +517,20 @@ impl ServiceState {
         self.outage?.repair.filter(|_| self[ACTIVE].database.can_serve() && self.current_move().is_none())
     }
 
+    /// True if the active region could serve, and names lead to regions that cannot.
+    pub(crate) fn is_traffic_astray(&self) -> bool {
+        let mut destinations = self.others().filter(|id| self[*id].traffic == Traffic::Here).peekable();
+        matches!(self[ACTIVE].database, Database::Writable | Database::Absent)
+            && matches!(self[ACTIVE].traffic, Traffic::Elsewhere | Traffic::Here)
+            && destinations.peek().is_some()
+            && destinations.all(|id| self[id].fails_clients())
+    }
+
+    /// True if another region is ready for a failover within the RPO.
+    pub(crate) fn can_other_take_over(&self) -> bool {
+        self.others().any(|id| self[id].fitness == Fitness::Ready && self[id].lacks <= Writes::WithinRpo)
+    }
+
     /// True if only this daemon keeps the active region from taking writes.
     pub(crate) fn is_fenced_by_daemon(&self) -> bool {
         self[ACTIVE].database == Database::Fenced && self.fence == FenceOwner::Daemon

@@ -1,12 +1,13 @@
 //! Compares the parts of a member with the state that they should be in, which follows from the decision of its unit.
 
-use serde::{Deserialize, Serialize};
-
-use crate::decide::placement::choices::{Choice, Obstacle, own_choice};
-use crate::decide::placement::decision::{Ending, Relocation, ServiceDecision};
+use crate::decide::placement::action::Action;
+use crate::decide::placement::choices::{Choice, Obstacle};
+use crate::decide::placement::conflict::{Conflict, conflict, unrepaired};
+use crate::decide::placement::decision::{Relocation, ServiceDecision};
+use crate::decide::placement::ending::Ending;
 use crate::decide::placement::service_state::{
-    ACTIVE, Answer, Clients, Control, Data, Database, FenceOwner, Fitness, Move, MoveKind, MoveProgress, MoveStage,
-    OutageStage, Region, RegionId, Replication, Router, Run, ServiceState, StrayPart, Succession, Traffic, Writes,
+    ACTIVE, Answer, Clients, Control, Data, Database, Fitness, Move, MoveKind, MoveProgress, MoveStage, OutageStage,
+    RegionId, Replication, Router, Run, ServiceState, StrayPart, Succession, Traffic, Writes,
 };
 
 /// What one service needs now, from the daemon and from people.
@@ -19,36 +20,6 @@ pub(crate) struct RequiredWork {
     pub(crate) conflict: Option<(Conflict, RegionId)>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Action {
-    /// The service runs where the journal says.
-    Stay,
-    /// A run, a probe or an operator has yet to finish.
-    Wait,
-    /// Move there, as soon as the mode, the quorum, the limits and the approvers allow it.
-    FailOver(RegionId),
-    /// Begin a new incident, because the refusal of the open one was the answer to another fault.
-    AskAgain,
-    /// Start the member's run of the unit's move there.
-    TakePart(RegionId),
-    /// Make the active region writable again.
-    LiftFence,
-    /// Send the clients back to the active region.
-    RestoreTraffic,
-    /// Start what is stopped in the active region.
-    StartProcesses,
-    /// Record it as the active region, because somebody has moved the service there.
-    Adopt(RegionId),
-    /// Keep the active region, and accept the epochs of the targets.
-    AdoptEpochs,
-    /// Stop the writes of the region that the run is leaving.
-    FenceOldSide,
-    /// Let the run go on without a proof of the router, because it has nobody left to cut off.
-    SkipRouterCheck,
-    /// End the run. The next decision follows from the state that it leaves.
-    EndRun(Ending),
-}
-
 /// What a region needs to become a standby.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StandbyWork {
@@ -56,26 +27,6 @@ pub(crate) enum StandbyWork {
     Fence,
     /// Save what only it has, and make it a standby.
     Rejoin,
-}
-
-/// A state that the daemon must not resolve by itself, so that it pages. The most urgent comes first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Conflict {
-    OtherDaemon,
-    UnknownEpoch,
-    ActiveLostData,
-    /// A move has cut off the clients or lost its target, and every way out may lose writes.
-    MoveIsStuck,
-    ActiveIsStandby,
-    ActiveIsFenced,
-    TwoWritable,
-    WritableStandby,
-    TrafficAtStandby,
-    TrafficUnknown,
-    ProcessStopped,
-    /// A second primary is down, and no name shows whether it had the clients.
-    RivalIsLost,
 }
 
 pub(crate) fn required_work(member: &ServiceState, decision: &ServiceDecision) -> RequiredWork {
@@ -179,7 +130,7 @@ fn remedy(member: &ServiceState, decision: &ServiceDecision) -> Action {
         Action::RestoreTraffic
     } else if let Some(region) = member.outage.and(decision.target) {
         if has_refusal_lapsed(member) { Action::AskAgain } else { Action::FailOver(region) }
-    } else if is_traffic_astray(member) && stay.obstacle.is_none() && stay.loss == Writes::None {
+    } else if member.is_traffic_astray() && stay.obstacle.is_none() && stay.loss == Writes::None {
         Action::RestoreTraffic
     } else {
         Action::Stay
@@ -190,7 +141,7 @@ fn remedy(member: &ServiceState, decision: &ServiceDecision) -> Action {
 fn repair(member: &ServiceState) -> Option<Action> {
     let outage = member.outage.filter(|outage| outage.answer != Answer::Approved)?;
     match member.repair().filter(|repair| repair.is_automatic)?.part {
-        StrayPart::DatabaseName => is_traffic_astray(member).then_some(Action::RestoreTraffic),
+        StrayPart::DatabaseName => member.is_traffic_astray().then_some(Action::RestoreTraffic),
         // Until the outage is confirmed, the process may be stopped for a deploy, which a start would disturb.
         StrayPart::Process => {
             (outage.stage == OutageStage::Confirmed && member.has_clients(ACTIVE)).then_some(Action::StartProcesses)
@@ -208,15 +159,6 @@ pub(crate) fn has_cheaper_remedy(member: &ServiceState, decision: &ServiceDecisi
         }
 }
 
-/// True if the active region could serve, and names lead to regions that cannot.
-fn is_traffic_astray(member: &ServiceState) -> bool {
-    let mut destinations = member.others().filter(|id| member[*id].traffic == Traffic::Here).peekable();
-    matches!(member[ACTIVE].database, Database::Writable | Database::Absent)
-        && matches!(member[ACTIVE].traffic, Traffic::Elsewhere | Traffic::Here)
-        && destinations.peek().is_some()
-        && destinations.all(|id| member[id].fails_clients())
-}
-
 /// True if only the active region's health check fails, no failover is possible, and the clients are sent to regions
 /// that are down.
 fn is_better_than_nothing(member: &ServiceState, stay: Choice, choices: &[Choice]) -> bool {
@@ -225,7 +167,7 @@ fn is_better_than_nothing(member: &ServiceState, stay: Choice, choices: &[Choice
     let is_returning = matches!(member.run, Some(Run::Reinstate { .. }));
     let is_better = |choice: &Choice| if is_returning { choice.is_affordable() } else { choice.obstacle.is_none() };
     (stay.obstacle, stay.loss) == (Some(Obstacle::Application), Writes::None)
-        && is_traffic_astray(member)
+        && member.is_traffic_astray()
         && destinations.all(|id| !member[id].database.answers())
         && !choices.iter().any(is_better)
 }
@@ -267,11 +209,7 @@ fn may_end_outage(member: &ServiceState, run: Run) -> bool {
 pub(crate) fn is_rejoin_way_out(member: &ServiceState) -> bool {
     member[ACTIVE].database == Database::Writable
         && member.outage.is_some_and(|outage| outage.spares_databases && outage.answer != Answer::Approved)
-        && !can_other_take_over(member)
-}
-
-fn can_other_take_over(member: &ServiceState) -> bool {
-    member.others().any(|id| member[id].fitness == Fitness::Ready && member[id].lacks <= Writes::WithinRpo)
+        && !member.can_other_take_over()
 }
 
 /// Returns what a move that goes on needs beside its run.
@@ -372,118 +310,6 @@ fn may_fence(member: &ServiceState, id: RegionId) -> bool {
         (Writable,                Writable,        Outdated,     AtActive) => true,
         (Writable,                WritableStandby, standing,     AtActive) => follows || standing == Replaced,
         _ => false,
-    }
-}
-
-/// Returns what an operator must resolve about a region that gets no upkeep.
-fn conflict(member: &ServiceState, id: RegionId, action: Action) -> Option<Conflict> {
-    let (active, region) = (member[ACTIVE], member[id]);
-    match action {
-        Action::Adopt(_) | Action::TakePart(_) | Action::EndRun(Ending::UnitMoves) => return None,
-        // If this lasts, the run is not admitted or has failed.
-        Action::LiftFence => return Some(Conflict::ActiveIsFenced),
-        _ => {}
-    }
-    if let Some(current) = member.current_move() {
-        let needs_operator = current.to == id && action == Action::Wait && current.progress != MoveProgress::Advancing;
-        return (needs_operator && is_move_stuck(member, current)).then_some(Conflict::MoveIsStuck);
-    }
-    let is_refused = member.outage.is_some_and(|outage| outage.answer == Answer::Refused);
-    let is_held_back =
-        member.outage.is_some_and(|outage| outage.stage == OutageStage::Confirmed) && can_other_take_over(member);
-    match (active.database, region.database) {
-        _ if region.data == Data::AheadOfActive => Some(Conflict::ActiveLostData),
-        _ if action == Action::RestoreTraffic && region.traffic == Traffic::Here => Some(Conflict::TrafficAtStandby),
-        // An operator refused this failover, or was told that it waits, while the active region had the traffic and may
-        // have served. The record has moved since. Without a new page, the clients would stay at a standby or a lost region.
-        _ if (is_refused || (is_held_back && region.database == Database::Down))
-            && (active.traffic, region.traffic) == (Traffic::Elsewhere, Traffic::Here)
-            && is_traffic_astray(member) =>
-        {
-            Some(Conflict::TrafficAtStandby)
-        }
-        // The incident has paged before the region came back, and no failover will follow.
-        _ if member.is_fenced_by_daemon()
-            && member.run.is_none()
-            && member.others().all(|other| member[other].database == Database::Down) =>
-        {
-            Some(Conflict::ActiveIsFenced)
-        }
-        // The outage has its own pages, with the same choices.
-        _ if member.outage.is_some() => None,
-        (Database::Standby | Database::WritableStandby, _) => Some(Conflict::ActiveIsStandby),
-        (Database::Fenced, _) => Some(Conflict::ActiveIsFenced),
-        (Database::Unknown, Database::Writable) if region.succession == Succession::Current => None,
-        // A record leads to a third region that cannot serve. That is reported for that region, and matters more.
-        (_, Database::Writable) if active.traffic == Traffic::Elsewhere && is_traffic_astray(member) => None,
-        (_, Database::Writable) => Some(Conflict::TwoWritable),
-        (_, Database::WritableStandby) => Some(Conflict::WritableStandby),
-        _ if region.traffic == Traffic::Here => Some(Conflict::TrafficAtStandby),
-        (_, Database::Down) if region.traffic == Traffic::Unobserved && has_own_writes(region) => {
-            Some(Conflict::RivalIsLost)
-        }
-        // A run waits for the same probes, and the page's command would be refused meanwhile.
-        _ if member.run.is_some() || region.replication == Replication::FromActive => None,
-        _ => {
-            let could_rejoin = region.awaits_rejoin && active.database.can_serve() && region.database.answers();
-            could_rejoin.then_some(Conflict::TrafficUnknown)
-        }
-    }
-}
-
-/// True if the region has been a primary beside the active one, and its writes are not known to be a test's.
-fn has_own_writes(region: Region) -> bool {
-    (region.succession, region.data, region.extra) == (Succession::Current, Data::Service, Writes::BeyondRpo)
-}
-
-/// True if a move that does not advance has left the clients without a service, so that a person must choose a way out.
-fn is_move_stuck(member: &ServiceState, current: Move) -> bool {
-    let (active, target, stay) = (member[ACTIVE], member[current.to], own_choice(member, ACTIVE));
-    let is_cut_off =
-        active.database == Database::Fenced || (current.has_stopped_workloads && active.database.can_serve());
-    // The last page has offered the way back. No incident reports its loss, since the move has left that region.
-    let is_way_back_lost = active.database == Database::Down && member.outage.is_none();
-    match own_choice(member, current.to).obstacle {
-        // A way back that works may give up what was written to the target.
-        _ if (current.progress, target.database) == (MoveProgress::TargetLost, Database::Down) => {
-            is_way_back_lost || (stay.is_offered() && stay.loss > Writes::WithinRpo)
-        }
-        Some(Obstacle::Router) => is_cut_off,
-        // The run has found that fence in place, so only a person may lift it.
-        Some(Obstacle::Stuck) if member.router == Router::Fails && is_cut_off && member.has_clients(ACTIVE) => true,
-        _ if active.database == Database::Down => member.router == Router::Fails && is_way_back_lost,
-        Some(Obstacle::Stuck | Obstacle::PartMissing) => {
-            matches!(target.fitness, Fitness::ApplicationFails | Fitness::PartMissing)
-                && is_cut_off
-                && stay.obstacle.is_none()
-                && current.stage < MoveStage::Routed
-        }
-        _ => false,
-    }
-}
-
-/// Returns the part that explains the outage, if only an operator may set it right.
-fn unrepaired(member: &ServiceState) -> Option<(Conflict, RegionId)> {
-    match member.repair().filter(|repair| !repair.is_automatic)?.part {
-        StrayPart::Process => member.has_clients(ACTIVE).then_some((Conflict::ProcessStopped, ACTIVE)),
-        StrayPart::DatabaseName => {
-            Some((Conflict::TrafficAtStandby, member.others().find(|id| member[*id].traffic == Traffic::Here)?))
-        }
-    }
-}
-
-/// True for a conflict that pages even in a maintenance window: clients write to two primaries, or only this daemon
-/// keeps them from writing.
-pub(crate) fn breaks_silence(member: &ServiceState, (conflict, region): (Conflict, RegionId)) -> bool {
-    match conflict {
-        Conflict::TwoWritable if member[ACTIVE].database.takes_writes() => {
-            member[region].is_in_use && !member.is_proven_test(region)
-        }
-        _ => {
-            member[ACTIVE].database == Database::Fenced
-                && member.fence != FenceOwner::Operator
-                && member.has_clients(ACTIVE)
-        }
     }
 }
 

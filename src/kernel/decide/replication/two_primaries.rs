@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use crate::decide::condition::is_dormant;
 use crate::decide::context::{DecideContext, Inputs};
+use crate::decide::placement::action::Action;
+use crate::decide::placement::conflict::Conflict;
 use crate::decide::placement::observe::assess;
 use crate::decide::placement::service_state::{ACTIVE, RegionId};
-use crate::decide::placement::work::{Action, Conflict, StandbyWork};
+use crate::decide::placement::work::StandbyWork;
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::detect::detector::Detector;

@@ -11,6 +11,7 @@ use crate::decide::deadline::lead_time;
 use crate::decide::guards::admit::{NotAdmitted, Occasion, Request, admit};
 use crate::decide::guards::choice::objection_hold;
 use crate::decide::guards::target::data_loss_hold;
+use crate::decide::placement::action::Action;
 use crate::decide::placement::advice::conflict_report;
 use crate::decide::placement::decided::{DecidedUnit, UnitKey};
 use crate::decide::placement::observe::local_failover::MIN_GRACE;
@@ -19,7 +20,7 @@ use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::service_state::{
     ACTIVE, Answer, Clients, Database, Fitness, Outage, OutageStage, Router, Run, ServiceState,
 };
-use crate::decide::placement::work::{Action, StandbyWork};
+use crate::decide::placement::work::StandbyWork;
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::detect::detector::Detector;
 use crate::model::indexes::ScenarioIndex;

@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
+use crate::decide::placement::action::Action;
 use crate::decide::placement::advice::conflict_report;
 use crate::decide::placement::observe::assess;
 use crate::decide::placement::observe::servers::{Freshness, Observed};
 use crate::decide::placement::service_state::{ACTIVE, Control, Database, Traffic};
-use crate::decide::placement::work::Action;
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::source::{check_overwrite, discards};
 use crate::decide::regions::stored::Direction;

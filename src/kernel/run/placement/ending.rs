@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::decide::guards::admit::{Occasion, Request, admit};
 use crate::decide::placement::choices::Obstacle;
-use crate::decide::placement::decision::Ending;
+use crate::decide::placement::ending::Ending;
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::progress::arrived_member;
 use crate::decide::placement::observe::servers::Observed;

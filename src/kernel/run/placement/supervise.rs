@@ -4,7 +4,8 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
-use crate::decide::placement::decision::Ending;
+use crate::decide::placement::action::Action;
+use crate::decide::placement::ending::Ending;
 use crate::decide::placement::observe::control::{forget_removed, track_control};
 use crate::decide::placement::observe::fences::forget_lifted_fence;
 use crate::decide::placement::observe::identity::{report_replaced_database, track_fuller_copy, track_identities};
@@ -17,7 +18,7 @@ use crate::decide::placement::observe::writers::track_test_copy;
 use crate::decide::placement::observe::{Assessment, assess, assess_alone};
 use crate::decide::placement::record::{MIN_DURATION, record_findings};
 use crate::decide::placement::service_state::{ACTIVE, Answer, Database, Outage, OutageStage, Run, Traffic};
-use crate::decide::placement::work::{Action, RequiredWork};
+use crate::decide::placement::work::RequiredWork;
 use crate::decide::regions::stored::{Direction, active_directions, wake_at};
 use crate::decide::regions::target::aim_failover;
 use crate::decide::replication::evidence::record_first_failure;

@@ -1,6 +1,8 @@
 //! A double of what surrounds the real `decide`: the journal, the probes, and runs that take one step at a time.
 
 use super::world::{Api, Role, World};
+use crate::decide::placement::action::Action;
+use crate::decide::placement::conflict::breaks_silence;
 use crate::decide::placement::decision::{ServiceDecision, decide, failover_objection};
 use crate::decide::placement::offers::{Circumstances, Serving, offered_choices};
 use crate::decide::placement::service_state::{
@@ -8,7 +10,7 @@ use crate::decide::placement::service_state::{
     Region, RegionId, Replication, Router, Run, ServiceState, Succession, Traffic, UnitRegionId, Writes,
 };
 use crate::decide::placement::situation::{Phase, ServiceId, Situation, UnitMove};
-use crate::decide::placement::work::{Action, StandbyWork, breaks_silence, required_work};
+use crate::decide::placement::work::{StandbyWork, required_work};
 
 /// A rule of the design that the daemon is made to go without, by hiding from it what the rule depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
