@@ -38,7 +38,7 @@ pub(crate) enum ConflictFact {
     DamagedEpoch {
         epoch: Epoch,
     },
-    RivalIsLost,
+    OtherPrimaryIsLost,
     ActiveLostData,
     MoveIsStuck,
     TargetIsLost,
@@ -67,7 +67,7 @@ impl ConflictFact {
             Self::OtherDaemon { .. }
                 | Self::UnknownEpochBeforeUpgrade { .. }
                 | Self::DamagedEpoch { .. }
-                | Self::RivalIsLost
+                | Self::OtherPrimaryIsLost
                 | Self::WritableStandby
                 | Self::TrafficUnknown
         )
@@ -99,7 +99,7 @@ impl fmt::Display for ConflictReport {
                 "a target holds epoch {epoch}, which no daemon can have written. No command moves the service until \
                  you remove that mark"
             ),
-            ConflictFact::RivalIsLost => format!(
+            ConflictFact::OtherPrimaryIsLost => format!(
                 "the database in {other} has taken writes beside that in {active}, and is down now. Clients that use it \
                  are not served: bring it back, or send them to {active}, which lacks those writes"
             ),

@@ -4,7 +4,7 @@ use std::cell::LazyCell;
 
 use crate::decide::condition::is_dormant;
 use crate::decide::context::Inputs;
-use crate::decide::guards::choice::{member_veto, stranded_hold};
+use crate::decide::guards::choice::{member_veto, taken_down_hold};
 use crate::decide::guards::evaluate::{base_guards, control_guard, maintenance_guard, standalone_guard};
 use crate::decide::guards::guard::GuardContext;
 use crate::decide::guards::target::{StandbyApplication, data_loss_hold, member_loss_hold, target_guards_with};
@@ -244,7 +244,7 @@ fn unit_hold(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, request: Re
     // An operator's command overrules windows and denials.
     let heeds_people = request.occasion.checks().contains(&Check::Window);
     busy.or_else(|| if heeds_people { others().find_map(reserved) } else { None })
-        .or_else(|| stranded_hold(inputs, now, &assessment, direction))
+        .or_else(|| taken_down_hold(inputs, now, &assessment, direction))
 }
 
 /// True for a follow-up of a move that a person has ordered, and that has ended within the open window.

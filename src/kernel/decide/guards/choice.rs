@@ -5,7 +5,7 @@ use crate::decide::context::Inputs;
 use crate::decide::guards::guard::{Guard, GuardContext};
 use crate::decide::guards::target::{StandbyApplication, fitness_guards, member_loss_hold};
 use crate::decide::placement::amount::Amount;
-use crate::decide::placement::choices::Stranded;
+use crate::decide::placement::choices::TakenDown;
 use crate::decide::placement::decision::{Objection, failover_objection};
 use crate::decide::placement::observe::servers::{Observed, foreign_record};
 use crate::decide::placement::observe::{Assessment, assess};
@@ -67,22 +67,24 @@ pub(crate) fn objection_hold(
             let standby = &direction.scenario.replication.first()?.standby;
             WritesElsewhere { standby, region: assessment.name(region), is_certain: amount != Amount::Unknown }.into()
         }
-        Objection::StrandsMember => stranded_hold(inputs, now, assessment, direction)?,
-        Objection::WritesOfMember => member_loss_hold(inputs, now, direction, allowed)?,
+        Objection::TakesDownService => taken_down_hold(inputs, now, assessment, direction)?,
+        Objection::WritesOfOtherService => member_loss_hold(inputs, now, direction, allowed)?,
     })
 }
 
 /// Returns the hold that names the service which a move in this direction would strand.
-pub(super) fn stranded_hold(
+pub(super) fn taken_down_hold(
     inputs: Inputs<'_>,
     now: Now,
     assessment: &Assessment<'_>,
     direction: Direction<'_>,
 ) -> Option<Hold> {
     let (unit, to) = (&assessment.unit, &direction.pair.to);
-    let (service, reason) = match assessment.decision.choice(assessment.target_of(direction)?).stranded? {
-        Stranded::Apart => unit.apart.as_ref().map(|(service, home)| (service, Unfitness::RunsIn(home.clone())))?,
-        Stranded::Member(id) => {
+    let (service, reason) = match assessment.decision.choice(assessment.target_of(direction)?).taken_down? {
+        TakenDown::ServiceElsewhere => {
+            unit.elsewhere.as_ref().map(|(service, home)| (service, Unfitness::RunsIn(home.clone())))?
+        }
+        TakenDown::Service(id) => {
             let (service, _) = unit.ids.iter().find(|(_, own)| **own == id)?;
             let own = active_directions(inputs.settings, inputs, service).into_iter().find(|own| own.pair.to == *to);
             let cx = own.map(|own| GuardContext { inputs, now, scenario: own.scenario, incident: None });

@@ -6,13 +6,13 @@ use crate::decide::placement::service_state::{
 };
 use crate::decide::placement::situation::{ServiceId, Situation};
 
-pub(super) fn adopted_place(situation: &Situation, choices: &Choices) -> Option<UnitRegionId> {
+pub(super) fn adopted_region(situation: &Situation, choices: &Choices) -> Option<UnitRegionId> {
     let is_free = |member: &ServiceState| member.control == Control::Ours && member.current_move().is_none();
     if situation.ongoing.is_some() || !situation.members.iter().all(is_free) {
         return None;
     }
-    choices.places().find(|place| {
-        let region_of = |id: ServiceId| situation.member(id).region_at(*place).filter(|region| *region != ACTIVE);
+    choices.unit_regions().find(|unit_region| {
+        let region_of = |id: ServiceId| situation.member(id).region_at(*unit_region).filter(|region| *region != ACTIVE);
         let has_moved = |id| {
             region_of(id).is_some_and(|region| was_moved_to(situation.member(id), region, &choices.of(situation, id)))
         };
@@ -39,20 +39,20 @@ fn is_new_primary(member: &ServiceState, id: RegionId) -> bool {
 fn was_moved_to(member: &ServiceState, id: RegionId, choices: &[Choice]) -> bool {
     let (active, region) = (member[ACTIVE], member[id]);
     let has_traffic = member.clients(id) == Clients::AtOther;
-    let is_rival = |other: RegionId| {
+    let competes = |other: RegionId| {
         let is_fuller_too = member[other].data == Data::AheadOfActive && region.data == Data::AheadOfActive;
         member[other].traffic == Traffic::Here
             || (member.writes_only_in(other, id) > Writes::WithinRpo && !is_fuller_too)
     };
-    if member.others().any(|other| other != id && is_rival(other)) {
+    if member.others().any(|other| other != id && competes(other)) {
         return false;
     }
     if active.database == Database::Absent {
         return has_traffic && !region.fails_clients();
     }
     // An operator's fence or demotion has ruled the active region out. The daemon's own has not.
-    let mut rivals = choices.iter().filter(|choice| choice.region != ACTIVE || member.is_fenced_by_daemon());
-    let is_cheapest = rivals.next().is_some_and(|best| best.region == id) && region.lacks <= Writes::WithinRpo;
+    let mut open = choices.iter().filter(|choice| choice.region != ACTIVE || member.is_fenced_by_daemon());
+    let is_cheapest = open.next().is_some_and(|best| best.region == id) && region.lacks <= Writes::WithinRpo;
     is_new_primary(member, id)
         && match active.database {
             Database::Unknown => false,

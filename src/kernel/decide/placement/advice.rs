@@ -212,7 +212,7 @@ pub(crate) fn conflict_report(
         Conflict::TrafficAtStandby => ConflictFact::TrafficAtStandby {
             probes: Observed::new(inputs, now, assessment.direction(region)).names().astray(),
         },
-        Conflict::RivalIsLost => ConflictFact::RivalIsLost,
+        Conflict::OtherPrimaryIsLost => ConflictFact::OtherPrimaryIsLost,
         Conflict::ProcessStopped => ConflictFact::ProcessStopped,
         Conflict::TrafficUnknown => ConflictFact::TrafficUnknown,
     };
@@ -292,7 +292,7 @@ fn comparison(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Opti
 fn member_return_offer(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Option<Offer> {
     let (service, _) = assessment
         .unit
-        .apart
+        .elsewhere
         .as_ref()
         .filter(|_| assessment.member.run.is_none() && !assessment.member.has_clients(ACTIVE))?;
     let offers = offers(inputs, now, &assess(inputs.settings, inputs, now, service)?);

@@ -15,15 +15,15 @@ pub(crate) struct Choice {
     pub(crate) loss: Writes,
     /// The part of that in the databases which only other members use.
     pub(crate) loss_of_others: Writes,
-    pub(crate) stranded: Option<Stranded>,
+    pub(crate) taken_down: Option<TakenDown>,
 }
 
 /// A service that a move would take down, or must not take along.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Stranded {
-    Member(ServiceId),
+pub(crate) enum TakenDown {
+    Service(ServiceId),
     /// The one that serves from yet another region.
-    Apart,
+    ServiceElsewhere,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ pub(crate) enum Obstacle {
     /// The move there does not finish.
     Stuck,
     /// Another service of the unit could not serve there.
-    Member,
+    OtherService,
     Application,
     PartMissing,
 }
@@ -82,8 +82,8 @@ pub(crate) struct Choices(Vec<Candidate>);
 
 #[derive(Clone, Debug)]
 struct Candidate {
-    place: UnitRegionId,
-    stranded: Vec<Stranded>,
+    unit_region: UnitRegionId,
+    taken_down: Vec<TakenDown>,
     losses: Losses<Writes>,
     order: Order,
 }
@@ -123,8 +123,8 @@ impl Choices {
         Self(candidates)
     }
 
-    pub(crate) fn places(&self) -> impl Iterator<Item = UnitRegionId> {
-        self.0.iter().map(|candidate| candidate.place)
+    pub(crate) fn unit_regions(&self) -> impl Iterator<Item = UnitRegionId> {
+        self.0.iter().map(|candidate| candidate.unit_region)
     }
 
     /// Returns them with the obstacles of one member. Those that would not help it come last.
@@ -133,8 +133,8 @@ impl Choices {
         // Another service of the unit serves from elsewhere, and a name that both use has followed it. To stay would
         // take that name back, and so take the other service down.
         let has_name_left = situation
-            .apart
-            .and_then(|place| member.region_at(place))
+            .elsewhere
+            .and_then(|unit_region| member.region_at(unit_region))
             .is_some_and(|other| member.clients(other) == Clients::AtOther);
         // Another service on this database has already switched its traffic, and such a move always finishes. It would
         // cancel our return, so we cannot stay.
@@ -152,17 +152,19 @@ impl Choices {
                 .ongoing
                 .is_some_and(|ongoing| ongoing.phase == Phase::Arrived || member.current_move().is_none());
         let choice = |candidate: &Candidate| {
-            let own = own_choice(member, member.region_at(candidate.place)?);
-            let stranded = candidate.stranded.iter().copied().find(|other| *other != Stranded::Member(id));
+            let own = own_choice(member, member.region_at(candidate.unit_region)?);
+            let taken_down = candidate.taken_down.iter().copied().find(|other| *other != TakenDown::Service(id));
             let leaves_routed =
                 has_other_routed && member.current_move().is_some_and(|current| current.to != own.region);
-            let splits_unit = stranded.is_some() || leaves_routed || (own.region == ACTIVE && has_unit_left);
+            let splits_unit = taken_down.is_some() || leaves_routed || (own.region == ACTIVE && has_unit_left);
             let obstacle = match own.obstacle {
-                None | Some(Obstacle::Application | Obstacle::PartMissing) if splits_unit => Some(Obstacle::Member),
+                None | Some(Obstacle::Application | Obstacle::PartMissing) if splits_unit => {
+                    Some(Obstacle::OtherService)
+                }
                 obstacle => obstacle,
             };
             let loss_of_others = candidate.losses.beside(member).unwrap_or(Writes::None);
-            Some(Choice { obstacle, loss: own.loss.max(loss_of_others), loss_of_others, stranded, ..own })
+            Some(Choice { obstacle, loss: own.loss.max(loss_of_others), loss_of_others, taken_down, ..own })
         };
         let mut choices: Vec<Choice> = self.0.iter().filter_map(choice).collect();
         choices.sort_by_key(|choice| choice.hindrance());
@@ -171,15 +173,15 @@ impl Choices {
 }
 
 fn candidate(situation: &Situation, working: &[bool], rank: usize) -> Option<Candidate> {
-    let (place, members) = (situation.by_loss[rank], &situation.members);
+    let (unit_region, members) = (situation.by_loss[rank], &situation.members);
     let choices: Vec<Option<Choice>> =
-        members.iter().map(|member| Some(own_choice(member, member.region_at(place)?))).collect();
+        members.iter().map(|member| Some(own_choice(member, member.region_at(unit_region)?))).collect();
     let present = || members.iter().zip(&choices).filter_map(|(member, choice)| Some((member, (*choice)?)));
     let regions = || present().map(|(member, choice)| member[choice.region]);
     let hindrance_of = |id: ServiceId| choices[id.0].map_or(Hindrance::Total, Choice::hindrance);
-    let stranded = stranded(situation, working, place);
+    let taken_down = taken_down(situation, working, unit_region);
     let hindrance = match situation.ids().filter(|id| !working[id.0]).map(hindrance_of).min() {
-        Some(least) if stranded.is_empty() => least,
+        Some(least) if taken_down.is_empty() => least,
         Some(_) => Hindrance::Total,
         None => situation.ids().map(hindrance_of).max()?,
     };
@@ -202,30 +204,33 @@ fn candidate(situation: &Situation, working: &[bool], rank: usize) -> Option<Can
         lacks_clients: present().any(|(member, choice)| !member.has_clients(choice.region)),
         rank,
     };
-    let losses = situation.losses(place, |id, region| situation.member(id)[region].lacks);
-    Some(Candidate { place, stranded, losses, order })
+    let losses = situation.losses(unit_region, |id, region| situation.member(id)[region].lacks);
+    Some(Candidate { unit_region, taken_down, losses, order })
 }
 
-/// Returns the services that a move to `place` would take down. A member that is down already is not among them: it has
+/// Returns the services that a move to this region would take down. A member that is down already is not among them: it has
 /// nothing to lose, and must not keep the others down.
-fn stranded(situation: &Situation, working: &[bool], place: UnitRegionId) -> Vec<Stranded> {
-    let is_stranded = |id: &ServiceId| {
+fn taken_down(situation: &Situation, working: &[bool], unit_region: UnitRegionId) -> Vec<TakenDown> {
+    let is_taken_down = |id: &ServiceId| {
         let member = situation.member(*id);
-        match member.region_at(place).map(|region| member[region].fitness) {
+        match member.region_at(unit_region).map(|region| member[region].fitness) {
             Some(Fitness::Ready) => false,
             Some(Fitness::Vetoed) => true,
             _ => working[id.0],
         }
     };
-    let is_move = situation.members.iter().all(|member| member.region_at(place) != Some(ACTIVE));
-    let apart = situation.apart.filter(|apart| is_move && *apart != place).map(|_| Stranded::Apart);
-    situation.ids().filter(is_stranded).map(Stranded::Member).chain(apart).collect()
+    let is_move = situation.members.iter().all(|member| member.region_at(unit_region) != Some(ACTIVE));
+    let elsewhere = situation
+        .elsewhere
+        .filter(|elsewhere| is_move && *elsewhere != unit_region)
+        .map(|_| TakenDown::ServiceElsewhere);
+    situation.ids().filter(is_taken_down).map(TakenDown::Service).chain(elsewhere).collect()
 }
 
 /// Returns what the member's own parts say about a region.
 pub(crate) fn own_choice(member: &ServiceState, region: RegionId) -> Choice {
     let loss = member.all().map(|holder| member.writes_only_in(holder, region)).max().unwrap_or(Writes::None);
-    Choice { region, obstacle: obstacle(member, region), loss, loss_of_others: Writes::None, stranded: None }
+    Choice { region, obstacle: obstacle(member, region), loss, loss_of_others: Writes::None, taken_down: None }
 }
 
 fn obstacle(member: &ServiceState, id: RegionId) -> Option<Obstacle> {

@@ -27,7 +27,8 @@ pub(crate) enum Conflict {
     TrafficUnknown,
     ProcessStopped,
     /// A second primary is down, and no name shows whether it had the clients.
-    RivalIsLost,
+    #[serde(rename = "rival_is_lost")]
+    OtherPrimaryIsLost,
 }
 
 /// Returns what an operator must resolve about a region that the daemon neither fences nor rejoins. The first arm that
@@ -57,7 +58,7 @@ pub(super) fn conflict(member: &ServiceState, id: RegionId, action: Action) -> O
         (_, Database::Writable) => Some(Conflict::TwoWritable),
         (_, Database::WritableStandby) => Some(Conflict::WritableStandby),
         _ if region.traffic == Traffic::Here => Some(Conflict::TrafficAtStandby),
-        _ if is_lost_with_own_writes(region) => Some(Conflict::RivalIsLost),
+        _ if is_lost_with_own_writes(region) => Some(Conflict::OtherPrimaryIsLost),
         _ if does_rejoin_wait_for_traffic(member, region) => Some(Conflict::TrafficUnknown),
         _ => None,
     }
@@ -242,7 +243,7 @@ mod tests {
     #[test]
     fn a_lost_second_primary_pages_if_it_may_have_had_the_clients() {
         let lost = |traffic| with_west(Region { extra: Writes::BeyondRpo, ..Region::new(Database::Down, traffic) });
-        assert_eq!(in_west(&lost(Traffic::Unobserved)), Some(Conflict::RivalIsLost));
+        assert_eq!(in_west(&lost(Traffic::Unobserved)), Some(Conflict::OtherPrimaryIsLost));
         assert_eq!(in_west(&lost(Traffic::Elsewhere)), None);
     }
 

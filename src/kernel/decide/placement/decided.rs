@@ -32,12 +32,12 @@ pub(crate) struct DecidedUnit {
     pub(crate) situation: Situation,
     pub(crate) decision: Decision,
     pub(crate) ids: BTreeMap<ServiceName, ServiceId>,
-    /// The service and the region behind [`Situation::apart`].
-    pub(crate) apart: Option<(ServiceName, RegionName)>,
+    /// The service and the region behind [`Situation::elsewhere`].
+    pub(crate) elsewhere: Option<(ServiceName, RegionName)>,
     pub(super) readings: Vec<Reading>,
-    /// The active region's writes that each place lacks.
+    /// The active region's writes that each region lacks.
     pub(super) lacks: BTreeMap<UnitRegionId, Losses<Amount>>,
-    /// The writes of each place that the active region lacks.
+    /// The writes of each region that the active region lacks.
     pub(super) extra: BTreeMap<UnitRegionId, Losses<Amount>>,
 }
 
@@ -60,14 +60,19 @@ impl DecidedUnit {
         let mut costs = BTreeMap::<UnitRegionId, (Amount, usize)>::new();
         for (member, reading) in self.situation.members.iter().zip(&self.readings) {
             for region in member.all() {
-                let (loss, _) = costs.entry(member.places[region.0]).or_insert((Amount::None, member[region].rank));
+                let (loss, _) =
+                    costs.entry(member.unit_regions[region.0]).or_insert((Amount::None, member[region].rank));
                 *loss = reading.loss(region.0).max(*loss);
             }
         }
         self.situation.by_loss = costs.keys().copied().collect();
-        self.situation.by_loss.sort_by_key(|place| costs[place]);
-        let lacks = |place| (place, self.situation.losses(place, |id, region| self.readings[id.0].lacks[region.0]));
-        let extra = |place| (place, self.situation.losses(place, |id, region| self.readings[id.0].extra[region.0]));
+        self.situation.by_loss.sort_by_key(|unit_region| costs[unit_region]);
+        let lacks = |unit_region| {
+            (unit_region, self.situation.losses(unit_region, |id, region| self.readings[id.0].lacks[region.0]))
+        };
+        let extra = |unit_region| {
+            (unit_region, self.situation.losses(unit_region, |id, region| self.readings[id.0].extra[region.0]))
+        };
         self.extra = costs.keys().copied().map(extra).collect();
         self.lacks = costs.into_keys().map(lacks).collect();
         self.decision = decide(&self.situation);
@@ -87,15 +92,18 @@ impl DecidedUnit {
         let mut users = BTreeMap::<_, Vec<(usize, usize)>>::new();
         for (id, member) in self.situation.members.iter().enumerate().filter(|(_, own)| !own.databases.is_empty()) {
             for region in member.others() {
-                users.entry((member.databases.clone(), member.places[region.0])).or_default().push((id, region.0));
+                users
+                    .entry((member.databases.clone(), member.unit_regions[region.0]))
+                    .or_default()
+                    .push((id, region.0));
             }
         }
-        for ((_, place), users) in users {
+        for ((_, unit_region), users) in users {
             let account = |&(id, region): &(usize, usize)| {
                 let own = self.situation.members[id].regions[region];
                 (own.data, own.extra, self.readings[id].extra[region])
             };
-            let of_lead = users.iter().find(|(id, _)| lead == Some((*id, place))).map(account);
+            let of_lead = users.iter().find(|(id, _)| lead == Some((*id, unit_region))).map(account);
             let cautious =
                 || users.iter().map(account).reduce(|a, b| (cautious_data(a.0, b.0), a.1.max(b.1), a.2.max(b.2)));
             let Some((data, class, amount)) = of_lead.or_else(cautious) else { continue };

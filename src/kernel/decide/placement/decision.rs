@@ -3,7 +3,7 @@
 //! A unit that serves is left where it is. Any other takes its cheapest choice if that is within the RPO, and otherwise
 //! a person is asked. Whether a run may start at this moment is a matter for `admit`.
 
-use crate::decide::placement::adoption::adopted_place;
+use crate::decide::placement::adoption::adopted_region;
 use crate::decide::placement::choices::{Choice, Choices, needs_router, own_choice};
 use crate::decide::placement::ending::{Ending, ending, may_replace};
 use crate::decide::placement::service_state::{
@@ -64,10 +64,13 @@ impl ServiceDecision {
 
 pub(crate) fn decide(situation: &Situation) -> Decision {
     let choices = Choices::new(situation);
-    let serving = situation.members.iter().find_map(|member| Some(member.places[member.serving_rivals().next()?.0]));
-    let targets = serving.into_iter().chain(choices.places()).collect();
+    let serving = situation
+        .members
+        .iter()
+        .find_map(|member| Some(member.unit_regions[member.other_serving_primaries().next()?.0]));
+    let targets = serving.into_iter().chain(choices.unit_regions()).collect();
     let ending = review(situation, &choices);
-    let adopted = adopted_place(situation, &choices);
+    let adopted = adopted_region(situation, &choices);
     Decision { choices, targets, ending, adopted }
 }
 
@@ -79,11 +82,16 @@ impl Decision {
             (Some((lead, ending)), _) if lead == id => Relocation::GiveUp(ending),
             (_, Some((Phase::Arrived, to))) => Relocation::Join(to),
             (_, Some((_, to))) => Relocation::Move(to),
-            (_, None) => {
-                self.adopted.and_then(|place| member.region_at(place)).map_or(Relocation::Remain, Relocation::Adopt)
-            }
+            (_, None) => self
+                .adopted
+                .and_then(|unit_region| member.region_at(unit_region))
+                .map_or(Relocation::Remain, Relocation::Adopt),
         };
-        let target = self.targets.iter().filter_map(|place| member.region_at(*place)).find(|region| *region != ACTIVE);
+        let target = self
+            .targets
+            .iter()
+            .filter_map(|unit_region| member.region_at(*unit_region))
+            .find(|region| *region != ACTIVE);
         ServiceDecision { relocation, choices: self.choices.of(situation, id), target }
     }
 }
@@ -102,9 +110,9 @@ pub(crate) enum Objection {
     /// It would give up more of this region's writes than the RPO allows.
     WritesElsewhere(RegionId),
     /// Another service of the unit could not serve there.
-    StrandsMember,
+    TakesDownService,
     /// It would give up more of another service's writes than the RPO allows.
-    WritesOfMember,
+    WritesOfOtherService,
 }
 
 pub(crate) fn failover_objection(member: &ServiceState, choice: Choice) -> Option<Objection> {
@@ -120,16 +128,16 @@ pub(crate) fn failover_objection(member: &ServiceState, choice: Choice) -> Optio
     if member.router == Router::LeadsElsewhere {
         return Some(Objection::RecordLeadsElsewhere);
     }
-    if let Some(rival) = member.serving_rivals().find(|rival| *rival != to) {
-        return Some(Objection::OtherServes(rival));
+    if let Some(other_primary) = member.other_serving_primaries().find(|other_primary| *other_primary != to) {
+        return Some(Objection::OtherServes(other_primary));
     }
     let has_more = |holder: &RegionId| member.writes_only_in(*holder, to) > Writes::WithinRpo;
     if let Some(holder) = member.others().find(has_more) {
         Some(Objection::WritesElsewhere(holder))
-    } else if choice.stranded.is_some() {
-        Some(Objection::StrandsMember)
+    } else if choice.taken_down.is_some() {
+        Some(Objection::TakesDownService)
     } else {
-        (choice.loss_of_others > Writes::WithinRpo).then_some(Objection::WritesOfMember)
+        (choice.loss_of_others > Writes::WithinRpo).then_some(Objection::WritesOfOtherService)
     }
 }
 
@@ -169,22 +177,25 @@ fn way_out_of_other(situation: &Situation, choices: &Choices, lead: ServiceId) -
     let current = if is_ordered { current } else { Move { kind: MoveKind::Failover, ..current } };
     let member = situation.member(id);
     let better = choices.of(situation, id).into_iter().filter(|other| may_replace(member, current, *other));
-    better.map(|other| member.places[other.region.0]).find(|place| suits_all(situation, *place))
+    better.map(|other| member.unit_regions[other.region.0]).find(|unit_region| suits_all(situation, *unit_region))
 }
 
-/// True if every member could serve from this place, without a person.
-fn suits_all(situation: &Situation, place: UnitRegionId) -> bool {
+/// True if every member could serve from this region, without a person.
+fn suits_all(situation: &Situation, unit_region: UnitRegionId) -> bool {
     situation.members.iter().all(|member| {
         let can_stay =
             (member[ACTIVE].database.can_serve() || member.is_fenced_by_daemon()) && member.has_clients(ACTIVE);
         member
-            .region_at(place)
+            .region_at(unit_region)
             .is_some_and(|region| own_choice(member, region).is_affordable() && (region != ACTIVE || can_stay))
     })
 }
 
-fn is_written_to(situation: &Situation, place: UnitRegionId) -> bool {
-    situation.members.iter().any(|member| member.region_at(place).is_some_and(|own| member[own].extra != Writes::None))
+fn is_written_to(situation: &Situation, unit_region: UnitRegionId) -> bool {
+    situation
+        .members
+        .iter()
+        .any(|member| member.region_at(unit_region).is_some_and(|own| member[own].extra != Writes::None))
 }
 
 /// True if the unit's move would be given up for a region that suits all members, should its trouble last.
@@ -192,7 +203,7 @@ pub(crate) fn can_turn_back(situation: &Situation) -> bool {
     let Some(UnitMove { phase: Phase::Open(lead), to }) = situation.ongoing else { return false };
     situation.member(lead).current_move().is_some_and(|current| current.kind != MoveKind::Ordered)
         && !is_written_to(situation, to)
-        && situation.by_loss.iter().any(|place| *place != to && suits_all(situation, *place))
+        && situation.by_loss.iter().any(|unit_region| *unit_region != to && suits_all(situation, *unit_region))
 }
 
 /// True if another member has lost a target that the lead does not use, and could still serve where it is.

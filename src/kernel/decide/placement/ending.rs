@@ -68,7 +68,7 @@ fn have_clients_been_sent(current: Move) -> bool {
 fn other_serving_region(member: &ServiceState, current: Move) -> Option<RegionId> {
     let is_fresh_order =
         current.kind == MoveKind::Ordered && matches!(current.progress, MoveProgress::Advancing | MoveProgress::Halted);
-    member.serving_rivals().find(|id| *id != current.to && !is_fresh_order)
+    member.other_serving_primaries().find(|id| *id != current.to && !is_fresh_order)
 }
 
 /// True if the database has failed before a planned switchover has changed anything. A failover takes its place.

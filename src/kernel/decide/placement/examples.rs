@@ -19,7 +19,7 @@ pub(super) fn healthy() -> ServiceState {
         outage: None,
         run: None,
         is_in_window: false,
-        places: (0..3).map(UnitRegionId).collect(),
+        unit_regions: (0..3).map(UnitRegionId).collect(),
         databases: Vec::new(),
     }
 }

@@ -90,11 +90,11 @@ pub(crate) fn way_to_stay(member: &ServiceState, circumstances: Circumstances) -
 
 /// True if a command to stay in the active region has anything to do.
 pub(crate) fn is_stay_contested(member: &ServiceState) -> bool {
-    let is_rival = |id: RegionId| member[id].database == Database::Writable || member[id].traffic == Traffic::Here;
+    let competes = |id: RegionId| member[id].database == Database::Writable || member[id].traffic == Traffic::Here;
     !member[ACTIVE].database.can_serve()
         || member.current_move().is_some()
         || member.repair().is_some()
-        || member.others().any(is_rival)
+        || member.others().any(competes)
 }
 
 fn has_copy_ahead(member: &ServiceState) -> bool {
@@ -171,7 +171,7 @@ fn better_target(member: &ServiceState, decision: &ServiceDecision, region: Regi
         && target.obstacle == Some(Obstacle::Router);
     let is_ready =
         member[current.to].fitness == Fitness::Ready && matches!(target.obstacle, None | Some(Obstacle::Stuck));
-    let is_open = target.stranded.is_none() && (is_ready || has_taken_over);
+    let is_open = target.taken_down.is_none() && (is_ready || has_taken_over);
     (is_open && (loses_more || (may_not_serve && target.loss <= Writes::WithinRpo))).then_some(current.to)
 }
 

@@ -258,7 +258,7 @@ fn own_command(reported: ReportedConflict) -> Option<Conflict> {
     let (conflict, _) = reported.conflict;
     matches!(
         conflict,
-        Conflict::OtherDaemon | Conflict::ActiveLostData | Conflict::ProcessStopped | Conflict::RivalIsLost
+        Conflict::OtherDaemon | Conflict::ActiveLostData | Conflict::ProcessStopped | Conflict::OtherPrimaryIsLost
     )
     .then_some(conflict)
 }

@@ -19,7 +19,7 @@ pub(crate) struct ServiceState {
     /// True during a maintenance window.
     pub(crate) is_in_window: bool,
     /// The unit's ID for each of `regions`.
-    pub(crate) places: Vec<UnitRegionId>,
+    pub(crate) unit_regions: Vec<UnitRegionId>,
     /// The databases that it uses, by which two members tell what they share. Empty for a service that shares nothing.
     pub(crate) databases: Vec<DatabaseId>,
 }
@@ -425,12 +425,12 @@ impl ServiceState {
         self.all().skip(1)
     }
 
-    pub(crate) fn region_at(&self, place: UnitRegionId) -> Option<RegionId> {
-        self.places.iter().position(|own| *own == place).map(RegionId)
+    pub(crate) fn region_at(&self, unit_region: UnitRegionId) -> Option<RegionId> {
+        self.unit_regions.iter().position(|own| *own == unit_region).map(RegionId)
     }
 
     /// Returns the regions other than the active one whose databases take the clients' writes.
-    pub(crate) fn serving_rivals(&self) -> impl Iterator<Item = RegionId> {
+    pub(crate) fn other_serving_primaries(&self) -> impl Iterator<Item = RegionId> {
         self.others().filter(|id| self[*id].database == Database::Writable && self.serves(*id))
     }
 
@@ -455,8 +455,8 @@ impl ServiceState {
     /// Panics if the fields contradict each other. The decision relies on each of these, and checks none.
     pub(crate) fn assert_consistent(&self) {
         let active = self[ACTIVE];
-        assert!(self.regions.len() >= 2 && self.places.len() == self.regions.len(), "{self:?}");
-        assert!(self.all().all(|id| self.region_at(self.places[id.0]) == Some(id)), "{self:?}");
+        assert!(self.regions.len() >= 2 && self.unit_regions.len() == self.regions.len(), "{self:?}");
+        assert!(self.all().all(|id| self.region_at(self.unit_regions[id.0]) == Some(id)), "{self:?}");
         // The other regions are measured against the active one.
         assert_eq!((active.lacks, active.extra, active.succession), (Writes::None, Writes::None, Succession::Current));
         assert!(self.current_move().is_none_or(|current| self.others().any(|id| id == current.to)), "{self:?}");

@@ -15,7 +15,7 @@ pub(crate) struct Situation {
     pub(crate) by_loss: Vec<UnitRegionId>,
     pub(crate) ongoing: Option<UnitMove>,
     /// The region in which a further service of the unit serves, as after a move by hand.
-    pub(crate) apart: Option<UnitRegionId>,
+    pub(crate) elsewhere: Option<UnitRegionId>,
 }
 
 /// A position in [`Situation::members`].
@@ -64,16 +64,16 @@ impl Situation {
         self.members.iter().map(works).collect()
     }
 
-    /// Returns what each database would lose at a place. `measure` gives a bound for all databases of a member, so the
+    /// Returns what each database would lose in a region. `measure` gives a bound for all databases of a member, so the
     /// smallest one counts.
     pub(crate) fn losses<T: Copy + Ord>(
         &self,
-        place: UnitRegionId,
+        unit_region: UnitRegionId,
         measure: impl Fn(ServiceId, RegionId) -> T,
     ) -> Losses<T> {
         let mut losses = BTreeMap::<DatabaseId, T>::new();
         for id in self.ids() {
-            let Some(region) = self.member(id).region_at(place) else { continue };
+            let Some(region) = self.member(id).region_at(unit_region) else { continue };
             for database in &self.member(id).databases {
                 let bound = measure(id, region);
                 losses.entry(*database).and_modify(|loss| *loss = bound.min(*loss)).or_insert(bound);

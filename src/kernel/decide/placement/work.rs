@@ -15,7 +15,7 @@ use crate::decide::placement::service_state::{
 pub(crate) struct RequiredWork {
     pub(crate) action: Action,
     /// The work on regions from which the service does not serve.
-    pub(crate) upkeep: Vec<(RegionId, StandbyWork)>,
+    pub(crate) standby_work: Vec<(RegionId, StandbyWork)>,
     /// What only an operator can resolve, and the region that shows it.
     pub(crate) conflict: Option<(Conflict, RegionId)>,
 }
@@ -43,7 +43,7 @@ pub(crate) fn required_work(member: &ServiceState, decision: &ServiceDecision) -
         },
     };
     let action = if action == Action::Wait && has_refusal_lapsed(member) { Action::AskAgain } else { action };
-    RequiredWork { action, upkeep: Vec::new(), conflict: conflict.map(|conflict| (conflict, ACTIVE)) }
+    RequiredWork { action, standby_work: Vec::new(), conflict: conflict.map(|conflict| (conflict, ACTIVE)) }
 }
 
 /// True if the service serves, and its failover has stopped before the fence.
@@ -80,21 +80,22 @@ fn with_own_journal(member: &ServiceState, decision: &ServiceDecision) -> Requir
             run_in_the_way(member, remedy).map_or(remedy, Action::EndRun)
         }
     };
-    let mut upkeep: Vec<_> =
-        member.others().filter_map(|id| Some((id, upkeep(member, decision.relocation, id, action)?))).collect();
+    let mut standby_work: Vec<_> =
+        member.others().filter_map(|id| Some((id, standby_work(member, decision.relocation, id, action)?))).collect();
     // Regions rejoin one at a time. One in which the service has just failed would be no way out of the next outage.
-    upkeep.sort_by_key(|(id, work)| *work == StandbyWork::Rejoin && member[*id].was_tried);
+    standby_work.sort_by_key(|(id, work)| *work == StandbyWork::Rejoin && member[*id].was_tried);
     // No fence starts in a maintenance window.
     let is_left_writable = |id: RegionId| member.is_in_window && member[id].database.takes_writes();
-    let conflicts = member.others().filter(|id| is_left_writable(*id) || upkeep.iter().all(|(other, _)| other != id));
+    let conflicts =
+        member.others().filter(|id| is_left_writable(*id) || standby_work.iter().all(|(other, _)| other != id));
     let conflict = conflicts.filter_map(|id| Some((conflict(member, id, action)?, id))).chain(unrepaired(member)).min();
-    let is_settled = |id| member[id].database != Database::Unknown || upkeep.contains(&(id, StandbyWork::Rejoin));
+    let is_settled = |id| member[id].database != Database::Unknown || standby_work.contains(&(id, StandbyWork::Rejoin));
     let is_in_order = conflict.is_none()
         && member[ACTIVE].database.answers()
         && member.others().all(|id| is_settled(id) && !member[id].database.takes_writes());
     RequiredWork {
         action: if action == Action::Stay && !is_in_order { Action::Wait } else { action },
-        upkeep,
+        standby_work,
         conflict,
     }
 }
@@ -121,10 +122,10 @@ fn remedy(member: &ServiceState, decision: &ServiceDecision) -> Action {
         Database::Fenced => member[*id].succession == Succession::Current,
         database => database.takes_writes(),
     };
-    let has_rival = member.others().filter(is_primary).any(|id| member.has_clients(id));
-    if member.is_fenced_by_daemon() && stay.is_affordable() && !has_rival {
+    let has_other_primary = member.others().filter(is_primary).any(|id| member.has_clients(id));
+    if member.is_fenced_by_daemon() && stay.is_affordable() && !has_other_primary {
         Action::LiftFence
-    } else if let Some(repair) = repair(member).filter(|_| stay.is_affordable() && !has_rival) {
+    } else if let Some(repair) = repair(member).filter(|_| stay.is_affordable() && !has_other_primary) {
         repair
     } else if is_better_than_nothing(member, stay, choices) {
         Action::RestoreTraffic
@@ -175,11 +176,11 @@ fn is_better_than_nothing(member: &ServiceState, stay: Choice, choices: &[Choice
 /// Returns the reason to end a run that would delay the remedy.
 fn run_in_the_way(member: &ServiceState, remedy: Action) -> Option<Ending> {
     let run = member.run?;
-    let is_upkeep = matches!(run, Run::AfterMove | Run::Rejoin { .. });
+    let can_wait = matches!(run, Run::AfterMove | Run::Rejoin { .. });
     let is_confirmed = member.outage.is_some_and(|outage| outage.stage == OutageStage::Confirmed);
     match remedy {
-        Action::LiftFence if is_upkeep => Some(Ending::ActiveIsFenced),
-        Action::RestoreTraffic if is_upkeep => Some(Ending::TrafficIsAstray),
+        Action::LiftFence if can_wait => Some(Ending::ActiveIsFenced),
+        Action::RestoreTraffic if can_wait => Some(Ending::TrafficIsAstray),
         Action::LiftFence | Action::FailOver(_) if is_confirmed && !may_end_outage(member, run) => {
             Some(Ending::ActiveIsDown)
         }
@@ -262,7 +263,7 @@ fn may_fence_old_side(member: &ServiceState, current: Move) -> bool {
 ///
 /// A region is left alone if the service is moving there, or if it has writes that may matter to somebody. A rejoin
 /// overwrites it, so that also needs a source that works, and evidence that no client uses the region.
-fn upkeep(member: &ServiceState, relocation: Relocation, id: RegionId, action: Action) -> Option<StandbyWork> {
+fn standby_work(member: &ServiceState, relocation: Relocation, id: RegionId, action: Action) -> Option<StandbyWork> {
     let (active, region) = (member[ACTIVE], member[id]);
     let destination = member.current_move().map(|current| current.to).or(relocation.destination());
     if destination == Some(id)

@@ -201,7 +201,7 @@ fn side_to_be_fenced(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> 
     }
     let is_left =
         work.action == Action::FenceOldSide && member.current_move().is_some_and(|current| current.to == target);
-    if is_left { Some(ACTIVE) } else { work.upkeep.contains(&(target, StandbyWork::Fence)).then_some(target) }
+    if is_left { Some(ACTIVE) } else { work.standby_work.contains(&(target, StandbyWork::Fence)).then_some(target) }
 }
 
 /// True if the page about the service's conflict names the two primaries, together with the choices. A copy under test

@@ -103,12 +103,12 @@ impl<'a> RegionLoss<'a> {
             let present = assess(inputs.settings, inputs, now, direction.service())?;
             return unprotected(Reason::RoleConflict, &conflict_report(inputs, now, &present, conflict));
         }
-        let is_apart = assessment.unit.ids.len() < inputs.decider.units().group_of(direction.service()).len();
+        let is_unit_split = assessment.unit.ids.len() < inputs.decider.units().group_of(direction.service()).len();
         let is_astray = after_loss.others().any(|other| after_loss.clients(other) == Clients::AtOther);
-        if is_apart
+        if is_unit_split
             || is_astray
             || !matches!(work.action, Action::FailOver(_))
-            || work.upkeep.contains(&(region, StandbyWork::Fence))
+            || work.standby_work.contains(&(region, StandbyWork::Fence))
         {
             return unprotected(
                 Reason::RoleConflict,

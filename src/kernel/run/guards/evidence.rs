@@ -123,15 +123,15 @@ fn check_evidence(
         let leaves_region = work.action == Action::FenceOldSide && *assessment.name(ACTIVE) == direction.pair.to;
         return (leaves_region && !run.is_reprotect()).then_some(()).ok_or_else(no_evidence);
     };
-    let has_upkeep = work.upkeep.iter().any(|(other, _)| *other == region);
+    let has_standby_work = work.standby_work.iter().any(|(other, _)| *other == region);
     let overwrite = |discard| check_overwrite(inputs, now, direction, discard).map_err(MissingEvidence::UnsafeSource);
     let report = |conflict| MissingEvidence::Conflict(Box::new(conflict_report(inputs, now, &assessment, conflict)));
     match work.conflict {
         Some(conflict) if member.control != Control::Ours => Err(report(conflict)),
         // The operator's word takes the place of the measurement.
         _ if run.is_reprotect_by_operator() => overwrite(discards(&run.plan)),
-        _ if has_upkeep && run.is_reprotect() => overwrite(false),
-        _ if has_upkeep => Ok(()),
+        _ if has_standby_work && run.is_reprotect() => overwrite(false),
+        _ if has_standby_work => Ok(()),
         Some(conflict) => Err(report(conflict)),
         None => Err(no_evidence()),
     }

@@ -106,8 +106,8 @@ fn assess_if_needed<'a>(
 ) -> Option<Assessment<'a>> {
     let alone = assess_alone(inputs, now, directions.to_vec())?;
     let is_at_rest = || {
-        let RequiredWork { action, upkeep, .. } = alone.required_work();
-        action == Action::Stay && upkeep.is_empty() && alone.member.outage.is_none()
+        let RequiredWork { action, standby_work, .. } = alone.required_work();
+        action == Action::Stay && standby_work.is_empty() && alone.member.outage.is_none()
     };
     if unit_key(inputs, directions[0]).is_none() || is_at_rest() {
         return Some(alone);
@@ -159,8 +159,8 @@ fn reconcile(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, wor
         stop_stray_process(&mut cx.decide_context(), now, assessment.direction(standby), (&assessment.member, standby));
     }
     // A fence goes first, because the action may take the service's turn.
-    for &(region, upkeep) in &work.upkeep {
-        restore_standby(cx, now, assessment.direction(region), upkeep);
+    for &(region, standby_work) in &work.standby_work {
+        restore_standby(cx, now, assessment.direction(region), standby_work);
     }
     if !awaits_operator(cx, now, assessment, work) {
         act(cx, now, assessment, work.action);

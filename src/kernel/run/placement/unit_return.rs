@@ -19,7 +19,7 @@ pub(crate) fn departing_members<'a>(
     direction: Direction<'a>,
 ) -> Vec<Direction<'a>> {
     let Some(region) = assessment.target_of(direction) else { return Vec::new() };
-    let (unit, place) = (&assessment.unit, assessment.member.places[region.0]);
+    let (unit, place) = (&assessment.unit, assessment.member.unit_regions[region.0]);
     let has_departed = |other: &Direction<'_>| {
         let member = unit.ids.get(other.service()).map(|id| unit.situation.member(*id));
         let Some(target) = member.and_then(|member| Some(member[member.region_at(place)?])) else { return false };

@@ -19,7 +19,7 @@ fn every_conflict() {
         UnknownEpoch { epoch: Epoch(7) },
         UnknownEpochBeforeUpgrade { epoch: Epoch(7) },
         DamagedEpoch { epoch: Epoch(u64::MAX) },
-        RivalIsLost,
+        OtherPrimaryIsLost,
         ActiveLostData,
         MoveIsStuck,
         TargetIsLost,

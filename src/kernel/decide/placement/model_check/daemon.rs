@@ -78,11 +78,11 @@ pub(super) struct Daemon {
 
 /// Returns the decision for a unit of one.
 fn for_service(member: &ServiceState) -> ServiceDecision {
-    let (id, mut by_loss) = (ServiceId(0), member.places.clone());
-    by_loss.sort_by_key(|place| member.regions[place.0].rank);
+    let (id, mut by_loss) = (ServiceId(0), member.unit_regions.clone());
+    by_loss.sort_by_key(|unit_region| member.regions[unit_region.0].rank);
     let ongoing =
         member.current_move().map(|current| UnitMove { phase: Phase::Open(id), to: UnitRegionId(current.to.0) });
-    let situation = Situation { members: vec![member.clone()], by_loss, ongoing, apart: None };
+    let situation = Situation { members: vec![member.clone()], by_loss, ongoing, elsewhere: None };
     decide(&situation).for_service(&situation, id)
 }
 
@@ -192,7 +192,7 @@ impl Daemon {
             outage: (is_down && !(is_own_fence && active.role == Role::Fenced)).then_some(outage),
             run: self.attempt.map(|attempt| Run::Move(self.observe_move(world, attempt, omitted))),
             is_in_window: self.is_in_window,
-            places: (0..self.entries.len()).map(UnitRegionId).collect(),
+            unit_regions: (0..self.entries.len()).map(UnitRegionId).collect(),
             databases: Vec::new(),
         }
     }
@@ -321,9 +321,9 @@ impl Daemon {
             // No run is admitted.
             return;
         }
-        for (id, upkeep) in work.upkeep {
+        for (id, standby_work) in work.standby_work {
             let region = order[id.0];
-            match upkeep {
+            match standby_work {
                 StandbyWork::Fence => return world.sites[region].role = Role::Fenced,
                 StandbyWork::Rejoin if self.may_rejoin(world, region) => return self.rejoin(world, region),
                 StandbyWork::Rejoin => {}

@@ -24,11 +24,11 @@ pub(crate) fn circumstances(inputs: Inputs<'_>, now: Now, assessment: &Assessmen
 
 fn can_rejoin(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, id: RegionId) -> bool {
     let (region, direction) = (assessment.member[id], assessment.direction(id));
-    let is_apart =
+    let is_unit_split =
         region.database.takes_writes() || region.data == Data::AheadOfActive || region.replication == Replication::None;
     // Only `--discard` overwrites data with an empty database, and that is offered for a copy that is known to be ahead.
     let is_refused = region.data != Data::AheadOfActive && Observed::new(inputs, now, direction).is_source_emptied();
-    is_apart
+    is_unit_split
         && !is_refused
         && region.database.answers()
         && direction.pair.reprotect.is_some()

@@ -59,13 +59,16 @@ pub(super) fn observe_member(
         outage: outage(inputs, now, directions),
         run: observe_run(inputs, now, directions),
         is_in_window: blocking_window(inputs, first.scenario).is_some(),
-        places: names.enumerate().map(|(own, name)| UnitRegionId(units.region_number(name).unwrap_or(own))).collect(),
+        unit_regions: names
+            .enumerate()
+            .map(|(own, name)| UnitRegionId(units.region_number(name).unwrap_or(own)))
+            .collect(),
         databases: units.server_numbers(service).map(DatabaseId).collect(),
     };
     let shown_by = |to: RegionId| {
         let is_moving = member.current_move().is_some_and(|current| current.to == to && !current.is_ending);
         let phase = move_phase(inputs, now, directions[to.0 - 1], is_moving.then_some(id))?;
-        Some(UnitMove { phase, to: member.places[to.0] })
+        Some(UnitMove { phase, to: member.unit_regions[to.0] })
     };
     reading.ongoing = member.others().filter_map(shown_by).max();
     if is_caused(Harm::StoredStateFences) || is_caused(Harm::ServingSideIgnored) {

@@ -87,13 +87,13 @@ impl<'a> Assessment<'a> {
     pub(crate) fn amount_only_in(&self, holder: RegionId, other: RegionId) -> Amount {
         let reading = &self.unit.readings[self.id.0];
         let of_others = |losses: &Losses<Amount>| losses.beside(&self.member).unwrap_or(Amount::None);
-        let places = &self.member.places;
+        let unit_regions = &self.member.unit_regions;
         match holder {
             _ if holder == other => Amount::None,
-            ACTIVE => reading.lacks[other.0].max(of_others(&self.unit.lacks[&places[other.0]])),
+            ACTIVE => reading.lacks[other.0].max(of_others(&self.unit.lacks[&unit_regions[other.0]])),
             // A service that stays leaves the databases of the others as they are.
             _ if other == ACTIVE => reading.extra[holder.0],
-            _ => reading.extra[holder.0].max(of_others(&self.unit.extra[&places[holder.0]])),
+            _ => reading.extra[holder.0].max(of_others(&self.unit.extra[&unit_regions[holder.0]])),
         }
     }
 
@@ -185,8 +185,8 @@ fn observe_unit(inputs: Inputs<'_>, now: Now, (first_service, region): &UnitKey)
             && matches!(observed.source(), Database::Writable | Database::Absent)
             && observed.traffic(home) == Traffic::Here
         {
-            unit.situation.apart = units.region_number(home).map(UnitRegionId);
-            unit.apart = Some((service.clone(), home.clone()));
+            unit.situation.elsewhere = units.region_number(home).map(UnitRegionId);
+            unit.elsewhere = Some((service.clone(), home.clone()));
         }
     }
     unit.decide();

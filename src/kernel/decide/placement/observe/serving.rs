@@ -17,7 +17,7 @@ use crate::model::response::service_roles::PendingReason;
 pub(crate) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Serving {
     let member = &assessment.member;
     let is_primary = |id: &RegionId| member[*id].database == Database::Writable && member[*id].data <= Data::Service;
-    let rivals: Vec<RegionId> = member.others().filter(is_primary).collect();
+    let other_primaries: Vec<RegionId> = member.others().filter(is_primary).collect();
     let is_active_in_use =
         |beside: RegionId| is_primary(&ACTIVE) && is_source_in_use(inputs, now, assessment.direction(beside));
     let shows_life = |id: RegionId| {
@@ -26,48 +26,50 @@ pub(crate) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
                 .names()
                 .has_application_just_passed(assessment.name(id))
     };
-    let with_clients = rivals
+    let with_clients = other_primaries
         .iter()
         .copied()
         .filter(|id| member.serves(*id) || (member.clients(*id) == Clients::AtOther && shows_life(*id)));
-    if let Some(rival) = with_clients.min_by_key(|id| (!member[*id].is_in_use, member[*id].rank)) {
+    if let Some(other_primary) = with_clients.min_by_key(|id| (!member[*id].is_in_use, member[*id].rank)) {
         // A finished move has left this primary, and the record was set back to it since. It lacks all that the
         // customers have written after that move, so to keep it may cost far more than to leave it again.
-        let pending = assessment.direction(rival).pending(inputs.ledger);
-        if member[rival].succession == Succession::Replaced
+        let pending = assessment.direction(other_primary).pending(inputs.ledger);
+        if member[other_primary].succession == Succession::Replaced
             && pending.is_some_and(|pending| pending.reason == PendingReason::WasActive || pending.failover.is_some())
             && is_primary(&ACTIVE)
         {
             // Without log positions its own writes are unknown, but it has not had the clients for as long.
             let served_for = pending.and_then(|pending| Some(Amount::UpTo(now.wall.since(pending.served_since?))));
-            let has_fewer = member[rival].extra == Writes::Unknown
-                && served_for.is_some_and(|span| span < assessment.amount_only_in(ACTIVE, rival));
+            let has_fewer = member[other_primary].extra == Writes::Unknown
+                && served_for.is_some_and(|span| span < assessment.amount_only_in(ACTIVE, other_primary));
             return if has_fewer { Serving::Probably(ACTIVE) } else { Serving::Nowhere };
         }
         let is_contested =
-            member[ACTIVE].traffic != Traffic::Elsewhere && member.outage.is_none() && is_active_in_use(rival);
+            member[ACTIVE].traffic != Traffic::Elsewhere && member.outage.is_none() && is_active_in_use(other_primary);
         let serves_other_member = assessment.unit.situation.members.iter().any(|other| {
             other[ACTIVE].traffic == Traffic::Here
                 && other.serves(ACTIVE)
                 && other.databases.iter().any(|shared| member.databases.contains(shared))
         });
-        return if is_contested && !has_source_fallen_idle(inputs, now, assessment.direction(rival)) {
+        return if is_contested && !has_source_fallen_idle(inputs, now, assessment.direction(other_primary)) {
             Serving::Probably(ACTIVE)
-        } else if is_contested || (serves_other_member && is_active_in_use(rival)) {
-            Serving::Probably(rival)
+        } else if is_contested || (serves_other_member && is_active_in_use(other_primary)) {
+            Serving::Probably(other_primary)
         } else {
-            Serving::From(rival)
+            Serving::From(other_primary)
         };
     }
     // To stay would overwrite the database to which the customers of another member write.
     let serves_other_member = |id: &RegionId| {
         assessment.unit.situation.members.iter().any(|other| {
-            other.region_at(member.places[id.0]).is_some_and(|there| other.serving_rivals().any(|own| own == there))
+            other
+                .region_at(member.unit_regions[id.0])
+                .is_some_and(|there| other.other_serving_primaries().any(|own| own == there))
                 && other.databases.iter().any(|shared| member.databases.contains(shared))
         })
     };
-    if let Some(rival) = rivals.iter().copied().find(serves_other_member) {
-        return Serving::Probably(rival);
+    if let Some(other_primary) = other_primaries.iter().copied().find(serves_other_member) {
+        return Serving::Probably(other_primary);
     }
     // A restart leaves the primary that people have made read-only, with all that its clients have written.
     let has_paused = |id: &RegionId| {
@@ -76,8 +78,8 @@ pub(crate) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
             && region.extra > Writes::WithinRpo
             && member.clients(*id) == Clients::AtOther
     };
-    if let Some(rival) = member.others().find(has_paused) {
-        return Serving::Probably(rival);
+    if let Some(other_primary) = member.others().find(has_paused) {
+        return Serving::Probably(other_primary);
     }
     if member.outage.is_some() || !is_primary(&ACTIVE) || member[ACTIVE].traffic == Traffic::Elsewhere {
         return Serving::Nowhere;
@@ -97,14 +99,17 @@ pub(crate) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
     }
     // People may have moved only the database, and pointed the application to it.
     let has_writers_alone = |id: &RegionId| {
-        let rival = member[*id];
-        let has_all_writes =
-            rival.extra > Writes::WithinRpo && rival.lacks == Writes::None && rival.traffic == Traffic::Unobserved;
-        rival.succession == Succession::Current && (rival.is_in_use || has_all_writes) && !is_active_in_use(*id)
+        let other_primary = member[*id];
+        let has_all_writes = other_primary.extra > Writes::WithinRpo
+            && other_primary.lacks == Writes::None
+            && other_primary.traffic == Traffic::Unobserved;
+        other_primary.succession == Succession::Current
+            && (other_primary.is_in_use || has_all_writes)
+            && !is_active_in_use(*id)
     };
-    match rivals.into_iter().find(has_writers_alone) {
-        Some(rival) if has_source_failed_since_promotion(inputs, now, assessment.direction(rival)) => {
-            Serving::Probably(rival)
+    match other_primaries.into_iter().find(has_writers_alone) {
+        Some(other_primary) if has_source_failed_since_promotion(inputs, now, assessment.direction(other_primary)) => {
+            Serving::Probably(other_primary)
         }
         Some(_) => Serving::Probably(ACTIVE),
         None if member.others().any(|id| member[id].data == Data::Tested && !member.is_proven_test(id)) => {
@@ -116,8 +121,9 @@ pub(crate) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
 
 /// True if another service of the unit would pay for a move to the fuller copy with a database that is whole.
 fn would_other_member_pay(assessment: &Assessment<'_>, fuller: RegionId) -> bool {
-    let place = assessment.member.places[fuller.0];
-    let mut regions = assessment.unit.situation.members.iter().filter_map(|other| Some(other[other.region_at(place)?]));
+    let unit_region = assessment.member.unit_regions[fuller.0];
+    let mut regions =
+        assessment.unit.situation.members.iter().filter_map(|other| Some(other[other.region_at(unit_region)?]));
     assessment.decision.choice(fuller).loss_of_others > Writes::WithinRpo
         || regions.any(|there| there.data == Data::Service && there.lacks > Writes::WithinRpo)
 }

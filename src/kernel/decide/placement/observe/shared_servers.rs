@@ -45,8 +45,8 @@ pub(crate) fn record_shared_servers(cx: &mut DecideContext<'_>, now: Now) {
         let is_one_unit =
             services.iter().all(|own| services.first().is_some_and(|first| units.is_same_group(own, first)));
         for own in services.iter().filter(|_| services.len() > 1 && !is_one_unit) {
-            let apart = services.iter().filter(|other| *other != own && !units.is_same_group(own, other));
-            found.entry(own).or_default().extend(apart.map(|other| (*other).clone()));
+            let others = services.iter().filter(|other| *other != own && !units.is_same_group(own, other));
+            found.entry(own).or_default().extend(others.map(|other| (*other).clone()));
         }
     }
     let mut changes = Vec::new();
