@@ -72,7 +72,7 @@ fn step(plan: &str, name: &str, after: &[&str], action: &str) -> String {
 
 /// Returns a fence that gives up soon, and lets its plan go on.
 fn best_effort_fence(plan: &str, region: &str) -> String {
-    format!("[plans.{plan}.steps.fence]\ntimeout = '3s'\nestimate = '2s'\non_error = 'continue'\n{}\n", fence(region))
+    format!("[plans.{plan}.steps.fence]\ntimeout = '3s'\nestimate = '2s'\nfence = 'best-effort'\n{}\n", fence(region))
 }
 
 impl Setup {

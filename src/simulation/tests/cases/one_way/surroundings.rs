@@ -17,6 +17,7 @@ use crate::simulation::parse::names::Names;
 use crate::simulation::tests::cases::setup::{self as declared, A, B, REGIONS, SHOP};
 use crate::simulation::trace::Kind;
 use crate::simulation::world::server::Server;
+use crate::simulation::world::work::Change;
 use crate::simulation::world::writes::Writes;
 use crate::simulation::world::{Seat, World};
 use kernel::Engine;
@@ -228,6 +229,10 @@ impl Environment for Surroundings {
         let (reply, changes) = self.world.answer(&Seat::Leader, call, waited, &run, declaration);
         for change in &changes {
             self.checker.check_change(&self.world, now, &call.run, change, &self.records);
+            // A rejoin replaces the log, and its damage with it.
+            if let Change::Follow { server, .. } = change {
+                self.replays[usize::from(self.world.databases[*server].place() == REGIONS[B])] = Replay::Intact;
+            }
         }
         self.has_undone_step |= call.phase == Phase::Compensate;
         let is_applied = call.phase == Phase::Apply && reply.outcome.is_some();
