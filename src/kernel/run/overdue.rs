@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::placement::advice::alternatives;
-use crate::decide::placement::observe::run::overrun_time;
+use crate::decide::placement::observe::held_up::overrun_time;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;

@@ -258,14 +258,6 @@ fn waits_between_runs_end_after_a_crash_at_any_step() {
         ("shared-name/2/auto", ["10s: region east is down", "47100ms: application of billing is down in west"]),
         ("shared-name/2/auto", ["10s: region east is down", "47100ms: billing-redis-west is down"]),
         ("warm-shared-database/2/auto", ["10s: switchover shop --to west", "15100ms: router is silent"]),
-        (
-            "shared-database/2/approve",
-            ["10s: switchover shop --to west", "17100ms: application of shop is down in west"],
-        ),
-        (
-            "shared-database/3/approve",
-            ["10s: switchover billing --to west", "17100ms: application of shop is down in west"],
-        ),
         ("postgres/2/auto", ["10s: application of shop is down in east", "51100ms: region east is down"]),
     ];
     for (shape, faults) in waits {

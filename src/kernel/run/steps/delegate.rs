@@ -8,9 +8,8 @@ use crate::decide::regions::stored::Direction;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
-use crate::model::{AbortCause, ActionSpec, EffectKind, JournalEntry, Now, RunId, ServiceName, StepEnd, Work};
+use crate::model::{AbortCause, ActionSpec, EffectKind, JournalEntry, Now, RunId, ServiceName, StepEnd};
 use crate::notify::context::Emitter;
-use crate::plan::ancestors;
 use crate::plan::moves::{effect, gates, interrupts, is_same_move, preparations, steps_before};
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
@@ -19,7 +18,7 @@ use crate::run::state::driver::Driver;
 use crate::run::state::shared::SharedStep;
 use crate::run::steps::end::end_step;
 use crate::run::steps::waits::{
-    awaits_decision, awaits_only_application, free_steps, is_given_up, is_worth_awaiting, is_worth_turning_back,
+    awaits_decision, awaits_only_application, free_steps, is_given_up, is_worth_turning_back,
 };
 use crate::wording::endings::AbortReason;
 use crate::wording::steps::StepEvidence;
@@ -118,32 +117,11 @@ impl Barriers {
         if !runs().any(RunLedger::has_begun_move) || runs().any(RunLedger::has_routed) {
             return;
         }
-        let Some(failing) = runs().find(|run| is_worth_turning_back(inputs, now, run)) else {
-            return self.await_applications(inputs, now, unit);
-        };
+        let Some(failing) = runs().find(|run| is_worth_turning_back(inputs, now, run)) else { return };
         // Its own gate stops the failing run, and pages.
         for run in runs().filter(|run| run.id != failing.id) {
             let routes = run.steps_with(EffectKind::Route).filter(|step| awaits_decision(inputs, now, run, *step));
             self.unprepared.extend(routes.map(|step| ((run.id.clone(), step), failing.id.clone())));
-        }
-    }
-
-    /// Lets no service of a planned move send its clients to the target before all applications have come up there.
-    ///
-    /// An application that the move starts has no gate to fail: its health check only goes on. Every member has worked in
-    /// the old region, so the decision goes back there once that check is overdue, unless a name has moved by then. A
-    /// name that comes before the health check, such as the database's, is not held, because the checks may need it.
-    fn await_applications(&mut self, inputs: Inputs<'_>, now: Now, unit: &[&Driver]) {
-        let runs = || unit.iter().map(|driver| &inputs.ledger.runs[&driver.run]);
-        if !runs().all(RunLedger::is_planned_switchover) {
-            return;
-        }
-        // A run may pass its own check and reach its name within one round, so the first of these waits for the second.
-        let starting = Vec::from_iter(unit.iter().filter(|driver| is_worth_awaiting(inputs, now, driver)).take(2));
-        for run in runs() {
-            let Some(starting) = starting.iter().find(|other| other.run != run.id) else { continue };
-            let routes = run.steps_with(EffectKind::Route).filter(|step| follows_health_check(run, *step));
-            self.unprepared.extend(routes.map(|step| ((run.id.clone(), step), starting.run.clone())));
         }
     }
 
@@ -198,14 +176,6 @@ fn can_advance(ledger: &Ledger, driver: &Driver, run: &RunLedger) -> bool {
 
 fn is_route(run: &RunLedger, step: StepIndex) -> bool {
     effect(&run.plan.steps[step]) == Some(EffectKind::Route)
-}
-
-/// True if the step comes after a health check that itself comes after a promotion.
-fn follows_health_check(run: &RunLedger, step: StepIndex) -> bool {
-    let before_promotion = steps_before(&run.plan, EffectKind::Promote);
-    let earlier = ancestors(&run.plan, &run.plan.steps[step].name);
-    let mut later = earlier.difference(&before_promotion).filter_map(|name| run.plan.step(name));
-    later.any(|step| matches!(step.work, Work::VerifyProbe { .. }))
 }
 
 /// Lets each member change a name itself, if the one that was to do so for both is given up.

@@ -90,18 +90,6 @@ pub(super) fn is_worth_turning_back(inputs: Inputs<'_>, now: Now, run: &RunLedge
         && assess(inputs.settings, inputs, now, &run.service).is_some_and(|own| can_turn_back(&own.unit.situation))
 }
 
-/// True if the member only waits for its application in the target region, and the decision could still take the whole
-/// unit back. It does that after half of the RTO. A service that comes `after` another may need that one's name first.
-pub(super) fn is_worth_awaiting(inputs: Inputs<'_>, now: Now, driver: &Driver) -> bool {
-    let (ledger, run) = (inputs.ledger, &inputs.ledger.runs[&driver.run]);
-    run.restores_service()
-        && run.interrupted_at().is_some_and(|since| now.wall.since(since) < run.rto.get())
-        && inputs.decider.service(&run.service).is_none_or(|service| service.after.is_empty())
-        && free_steps(ledger, driver, run).next().is_some()
-        && awaits_only_application(ledger, driver, run)
-        && assess(inputs.settings, inputs, now, &run.service).is_some_and(|own| can_turn_back(&own.unit.situation))
-}
-
 /// True while the decision has not had its time to give up the move, since this step has been ready.
 pub(super) fn awaits_decision(inputs: Inputs<'_>, now: Now, run: &RunLedger, step: StepIndex) -> bool {
     let confirm_for = inputs.decider.scenario(&run.scenario).map(|scenario| scenario.confirm_for.get());

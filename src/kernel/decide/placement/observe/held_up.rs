@@ -4,13 +4,24 @@
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
-use crate::decide::placement::observe::run::overrun_time;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
-use crate::model::{Applied, Now, Work};
+use crate::model::{Applied, EffectKind, Now, Work};
+use crate::plan::ttl_of_step;
 
 /// The time that a step gets until its target has accepted a change, or the undoing of one.
 pub(crate) const FIRST_ACCEPTANCE: Duration = Duration::from_secs(10);
+
+/// Returns the time after which a step is late: twice its estimate. A health check also gets the TTL of the records that
+/// the run has changed, because the application may find its database by one.
+pub(crate) fn overrun_time(inputs: Inputs<'_>, run: &RunLedger, index: StepIndex) -> Duration {
+    let (step, estimate) = (&run.plan.steps[index], run.plan.steps[index].estimate.get());
+    let is_check = matches!(step.work, Work::VerifyProbe { .. });
+    let routes = run.steps_with(EffectKind::Route).filter(|route| is_check && run.is_done(*route));
+    let ttl =
+        routes.filter_map(|route| ttl_of_step(&run.plan, &run.plan.steps[route], inputs.decider.record_ttl)).max();
+    estimate + estimate.max(FIRST_ACCEPTANCE) + ttl.unwrap_or_default()
+}
 
 /// True once another run need not wait for this step, which is ready or is being undone. A step that waits for a person
 /// is never overdue.

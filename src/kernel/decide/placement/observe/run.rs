@@ -6,7 +6,7 @@ use crate::decide::context::Inputs;
 use crate::decide::guards::target::data_loss_hold;
 use crate::decide::placement::observe::fault::MIN_SWITCHOVER_TIME;
 use crate::decide::placement::observe::fences::has_source_died;
-use crate::decide::placement::observe::held_up::{is_held_up, open_steps};
+use crate::decide::placement::observe::held_up::{is_held_up, open_steps, overrun_time};
 use crate::decide::placement::observe::parts::{lacks_process, machines};
 use crate::decide::placement::observe::progress::{arrived_member, progress};
 use crate::decide::placement::observe::servers::Observed;
@@ -27,8 +27,8 @@ use crate::model::{
     self, AdjustmentKind, Applied, EffectKind, Gate, GuardStop, Now, ProbeName, Purpose, StepEnd, StopReason, Truth,
     WallTime, Work,
 };
+use crate::plan::longest_ttl;
 use crate::plan::router_check::is_router_check;
-use crate::plan::{longest_ttl, ttl_of_step};
 
 /// Minimum time that trouble must last. The service's `confirm_for` applies if it is longer.
 const MIN_PATIENCE: Duration = Duration::from_secs(5);
@@ -108,17 +108,6 @@ pub(super) fn router(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>])
     } else {
         Router::Works
     }
-}
-
-/// Returns the time after which a step is late: twice its estimate. A health check also gets the TTL of the records that
-/// the run has changed, because the application may find its database by one.
-pub(crate) fn overrun_time(inputs: Inputs<'_>, run: &RunLedger, index: StepIndex) -> Duration {
-    let (step, estimate) = (&run.plan.steps[index], run.plan.steps[index].estimate.get());
-    let is_check = matches!(step.work, Work::VerifyProbe { .. });
-    let routes = run.steps_with(EffectKind::Route).filter(|route| is_check && run.is_done(*route));
-    let ttl =
-        routes.filter_map(|route| ttl_of_step(&run.plan, &run.plan.steps[route], inputs.decider.record_ttl)).max();
-    estimate + estimate.max(MIN_PATIENCE_WITH_CALL) + ttl.unwrap_or_default()
 }
 
 #[derive(Clone, Copy)]
