@@ -258,11 +258,13 @@ fn waits_between_runs_end_after_a_crash_at_any_step() {
         ("shared-name/2/auto", ["10s: region east is down", "47100ms: application of billing is down in west"]),
         ("shared-name/2/auto", ["10s: region east is down", "47100ms: billing-redis-west is down"]),
         ("warm-shared-database/2/auto", ["10s: switchover shop --to west", "15100ms: router is silent"]),
-        ("postgres/2/auto", ["10s: application of shop is down in east", "51100ms: region east is down"]),
     ];
-    for (shape, faults) in waits {
+    // A daemon that restarts while the primary is lost cannot measure the loss, so a person must accept it.
+    let undo = ("postgres/2/auto", ["10s: application of shop is down in east", "51100ms: region east is down"]);
+    let unattended = waits.map(|wait| (wait, "on-call is away"));
+    for ((shape, faults), person) in unattended.into_iter().chain([(undo, "on-call follows the pages")]) {
         let model = Shape::named(shape).model();
-        let given = Vec::from_iter(faults.into_iter().chain(["on-call is away"]).map(str::to_owned));
+        let given = Vec::from_iter(faults.into_iter().chain([person]).map(str::to_owned));
         let play = |given: &[String]| {
             let history = script(&model, given).unwrap().play(&model, read_command);
             let (world, shop) = (&history.player.world, history.player.world.services.last().unwrap());
