@@ -404,7 +404,8 @@ class Demo:
         stranded = len(acknowledged - set(map(int, stored.split())))
         if stranded > saved:
             raise DemoError(f"east lacks {stranded} acknowledged writes, and only {saved} were saved")
-        if not any("is down in east" in page for page in self.web.pages):
+        # Several services share one page for their region.
+        if not any("is down in east" in page or "east is DOWN" in page for page in self.web.pages):
             raise DemoError(f"nobody was paged for the outage: {self.web.pages}")
         print(
             f"demo: failed over in {there:.1f} s and back in {back:.1f} s, protected again without a command; "
