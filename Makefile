@@ -3,13 +3,11 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help build test test-long test-on-servers test-offline test-demo test-simulator clippy build-tests check-long-requirements nightly advisories lint sim cases rustdoc servers histories pairs mutants faults chaos fuzz packages from-source upgrade demo screenshots bench bench-detect bench-runtime bench-cost clean
+.PHONY: help build test test-long test-on-servers test-offline test-demo test-simulator build-tests check-long-requirements nightly advisories lint sim cases rustdoc servers histories pairs mutants faults chaos fuzz packages from-source upgrade demo screenshots bench bench-detect bench-runtime bench-cost clean
 export PATH := $(PATH):$(HOME)/.cargo/bin
 
 # The tests use the C library's allocator: one of them counts its calls, and jemalloc takes minutes to compile.
 CARGO_FLAGS := --locked --no-default-features --features all-providers
-# `deny` in CI, whose compiler is fixed. A newer one has new warnings, which must not stop anybody else.
-WARNINGS ?= warn
 
 # `--all-targets` leaves out the tests on servers, even beside `--test it`.
 WITH_SERVER_TESTS := --test '*' --bench daemon
@@ -62,7 +60,7 @@ check-long-requirements:
 build-tests:
 	@$(HUGE_PAGES) $(PHASE) build cargo test $(CARGO_FLAGS) --no-run --lib --bins --test '*' --bench daemon
 
-# The five parts that tests/side_by_side.sh runs.
+# The four parts that tests/side_by_side.sh runs.
 test-on-servers:
 	@$(UMASK); $(PHASE) 'tests on servers' $(NEXTEST) --test-threads $(THREADS) -- $(ROUND_TRIPS:%=--skip %) $(AT_NIGHT:%=--skip %)
 
@@ -80,10 +78,6 @@ test-simulator:
 	@SIM_FULL=1 $(PHASE) leadership $(CARGO_TEST) --test engine -- leadership_seeded::
 	@SIM_FULL=1 SIM_SEEDS=500 $(PHASE) seeds $(CARGO_TEST) --test sim -- seeds_
 	@SIM_FULL=1 SIM_SEEDS=125 $(PHASE) 'one-way seeds' $(CARGO_TEST) --lib -- one_way::seeds::histories_
-
-clippy:
-	@$(PHASE) clippy cargo clippy $(CARGO_FLAGS) --all-targets -- --$(WARNINGS) warnings
-	@$(PHASE) 'clippy of it' cargo clippy $(CARGO_FLAGS) --test it -- --$(WARNINGS) warnings
 
 nightly: ## All that runs each night, for hours (as root). PARTS="sim faults" runs only those
 	@MAKE='$(MAKE)' tests/nightly.sh $(PARTS)
@@ -127,8 +121,9 @@ faults: check-long-requirements ## The tests of the fault matrix (tests/faults/R
 	@tests/fleet/install.sh faults
 	@$(UMASK); $(NEXTEST) --test-threads $(THREADS) --profile faults --run-ignored only
 
-lint: WARNINGS := deny
-lint: clippy ## Clippy, format check and script linters
+lint: ## Clippy, format check and script linters
+	@cargo clippy $(CARGO_FLAGS) --all-targets -- -D warnings
+	@cargo clippy $(CARGO_FLAGS) --test it -- -D warnings
 	@cargo fmt --all --check
 	@tests/fleet/install.sh
 	@tests/lint/run.sh

@@ -11,8 +11,7 @@ umask 022
 set -m
 nice -n 10 "$make" test-offline >"$logs/offline" 2>&1 &
 offline=$!
-# Clippy comes last, because no other cargo command can start while it runs.
-nice -n 19 "$make" --keep-going test-simulator clippy >"$logs/simulator" 2>&1 &
+nice -n 19 "$make" test-simulator >"$logs/simulator" 2>&1 &
 simulator=$!
 set +m
 trap 'kill -- "-$offline" "-$simulator" 2>/dev/null || true; rm -r "$logs"' EXIT
