@@ -49,7 +49,10 @@ pub(crate) enum ConflictFact {
         with_clients: Vec<RegionName>,
         is_in_window: bool,
     },
-    WritableStandby,
+    WritableStandby {
+        /// False while a reprotect would be refused.
+        can_reprotect: bool,
+    },
     TestCopy,
     ProcessStopped,
     /// `probes` say which of several names lead there.
@@ -68,7 +71,7 @@ impl ConflictFact {
                 | Self::UnknownEpochBeforeUpgrade { .. }
                 | Self::DamagedEpoch { .. }
                 | Self::OtherPrimaryIsLost
-                | Self::WritableStandby
+                | Self::WritableStandby { .. }
                 | Self::TrafficUnknown
         )
     }
@@ -134,10 +137,14 @@ impl fmt::Display for ConflictReport {
                      fenced{clients}"
                 )
             }
-            ConflictFact::WritableStandby => format!(
-                "two servers accept writes: the standby in {other} is not read-only, and what is written there is \
-                 missing in {active}. Make it read-only, or run `failoverd reprotect {service}`"
-            ),
+            ConflictFact::WritableStandby { can_reprotect } => {
+                let or_reprotect =
+                    if *can_reprotect { format!(", or run `failoverd reprotect {service}`") } else { String::new() };
+                format!(
+                    "two servers accept writes: the standby in {other} is not read-only, and what is written there \
+                     is missing in {active}. Make it read-only{or_reprotect}"
+                )
+            }
             ConflictFact::TestCopy => format!(
                 "the database in {other} accepts writes, but the active region is {active}. That looks like a test, so \
                  neither is fenced. Clients go to {active}"

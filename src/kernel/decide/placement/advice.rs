@@ -22,6 +22,7 @@ use crate::decide::placement::service_state::{
     ACTIVE, Database, Fitness, MoveProgress, MoveStage, RegionId, Replication, Router, Traffic, Writes,
 };
 use crate::decide::policy::effective_mode;
+use crate::decide::regions::source::check_source;
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
 use crate::decide::replication::replica_veto::replica_veto;
 use crate::detect::replication::known_gap::allowance_for_gap;
@@ -208,7 +209,9 @@ pub(crate) fn conflict_report(
         },
         Conflict::ActiveIsStandby => ConflictFact::ActiveIsStandby,
         Conflict::ActiveIsFenced => ConflictFact::ActiveIsFenced,
-        Conflict::WritableStandby => ConflictFact::WritableStandby,
+        Conflict::WritableStandby => ConflictFact::WritableStandby {
+            can_reprotect: check_source(inputs, now, assessment.direction(region)).is_ok(),
+        },
         Conflict::TrafficAtStandby => ConflictFact::TrafficAtStandby {
             probes: Observed::new(inputs, now, assessment.direction(region)).names().astray(),
         },

@@ -10,7 +10,7 @@ use crate::decide::placement::conflict::{Conflict, breaks_silence};
 use crate::decide::placement::decision::Relocation;
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::control::{can_adopt, take_control, unknown_epoch};
-use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::servers::{Observed, awaits_any_result};
 use crate::decide::placement::observe::serving::serving;
 use crate::decide::placement::offers::Serving;
 use crate::decide::placement::service_state::{
@@ -146,6 +146,10 @@ pub(crate) fn record_findings(cx: &mut DecideContext<'_>, now: Now, assessment: 
     };
     if now.mono < due {
         return wake_at(cx, first, due);
+    }
+    // Just after a run, the other regions are unknown, and the page would offer only to stay.
+    if matches!(finding, Finding::Conflict(_)) && awaits_any_result(cx.inputs(), now, assessment.service()) {
+        return;
     }
     cx.decider.scenarios[first.index].differs_since = None;
     record(cx, now, assessment, finding);

@@ -184,6 +184,8 @@ fn run_in_the_way(member: &ServiceState, remedy: Action) -> Option<Ending> {
         Action::LiftFence | Action::FailOver(_) if is_confirmed && !may_end_outage(member, run) => {
             Some(Ending::ActiveIsDown)
         }
+        // A start runs beside any other run, and waits only for a return to this region.
+        Action::StartProcesses if matches!(run, Run::Reinstate { is_overdue: true, .. }) => Some(Ending::ActiveIsDown),
         _ => None,
     }
 }

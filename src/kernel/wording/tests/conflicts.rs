@@ -28,7 +28,7 @@ fn every_conflict() {
         ActiveIsFenced,
         TwoWritable { with_clients: vec![east(), "west".into()], is_in_window: false },
         TwoWritable { with_clients: Vec::new(), is_in_window: true },
-        WritableStandby,
+        WritableStandby { can_reprotect: true },
         TestCopy,
         ProcessStopped,
         TrafficAtStandby { probes: Vec::new() },

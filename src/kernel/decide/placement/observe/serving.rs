@@ -71,10 +71,12 @@ pub(crate) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
     if let Some(other_primary) = other_primaries.iter().copied().find(serves_other_member) {
         return Serving::Probably(other_primary);
     }
-    // A restart leaves the primary that people have made read-only, with all that its clients have written.
+    // A restart leaves the primary that people have made read-only, with all that its clients have written. Of several
+    // databases, it may hold only some.
     let has_paused = |id: &RegionId| {
         let region = member[*id];
-        (region.database, region.succession) == (Database::Fenced, Succession::Current)
+        (region.database == Database::Fenced || region.is_partly_promoted)
+            && region.succession == Succession::Current
             && region.extra > Writes::WithinRpo
             && member.clients(*id) == Clients::AtOther
     };
