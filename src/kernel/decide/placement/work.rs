@@ -202,7 +202,12 @@ fn may_end_outage(member: &ServiceState, run: Run) -> bool {
         Run::Reinstate { is_overdue, .. } => {
             // With every region lost it delays nothing, and may be calling a name back from a replaced primary.
             let has_target = member.others().any(|id| member[id].database.answers());
-            !has_target || (!is_overdue && member[ACTIVE].database != Database::Down)
+            let is_lost = member[ACTIVE].database == Database::Down && has_target;
+            let has_standby = member.others().any(|id| member[id].database == Database::Standby);
+            // Without a database to promote, the run only waits for an application that has failed.
+            let has_done_all = member[ACTIVE].database.can_serve();
+            let is_too_slow = is_overdue && (has_standby || has_done_all);
+            !is_lost && !is_too_slow
         }
         Run::Move(_) | Run::Other => true,
     }

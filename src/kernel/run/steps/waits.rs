@@ -7,7 +7,6 @@
 //! | a member that still prepares for a common step | and is down in every region | the step begins without it |
 //! | a member that is to change a name for both | and is down in every region | this run changes the name |
 //! | an aborted move that undoes its steps | at a target that is silent | that run ends (`undo`), and the decision sets right what is left |
-//! | a return to the active region | in a confirmed outage | the decision ends that run, if another region answers |
 //!
 //! No step is ever skipped for that. A run that goes on makes its own fences, and passes its own gates.
 

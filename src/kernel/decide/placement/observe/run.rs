@@ -6,7 +6,7 @@ use crate::decide::context::Inputs;
 use crate::decide::guards::target::data_loss_hold;
 use crate::decide::placement::observe::fault::MIN_SWITCHOVER_TIME;
 use crate::decide::placement::observe::fences::has_source_died;
-use crate::decide::placement::observe::held_up::{is_held_up, open_steps, overrun_time};
+use crate::decide::placement::observe::held_up::overrun_time;
 use crate::decide::placement::observe::parts::{lacks_process, machines};
 use crate::decide::placement::observe::progress::{arrived_member, progress};
 use crate::decide::placement::observe::servers::Observed;
@@ -14,7 +14,7 @@ use crate::decide::placement::service_state::{
     Database, Machines, Move, MoveKind, MoveProgress, MoveStage, RegionId, Router, Run, Traffic,
 };
 use crate::decide::placement::situation::{Phase, ServiceId};
-use crate::decide::policy::decide_by;
+use crate::decide::policy::{decide_by, plan_duration};
 use crate::decide::regions::parts::scenario_of_run;
 use crate::decide::regions::stored::{Direction, last_move, last_run_end};
 use crate::decide::replication::returned::has_returned_during;
@@ -62,9 +62,12 @@ pub(super) fn observe_run(inputs: Inputs<'_>, now: Now, directions: &[Direction<
             is_stopped: run.is_parked(),
         }
     } else if run.is_reinstatement() {
+        // Its steps may wait for the fence of another region, which takes minutes on RDS. So it is judged as a whole.
+        let allowed = plan_duration(inputs.ledger, &run.plan).saturating_mul(2).max(MIN_PATIENCE_WITH_STEP);
         // An operator's choice of a region stands. A mere start of the processes there gets no longer than our own.
         let only_starts = run.plan.steps.iter().all(|step| step.terms.adjustment().is_some());
-        let is_overdue = (run.is_own_reinstatement() || only_starts) && is_held_up(inputs, now, run, open_steps(run));
+        let is_overdue =
+            (run.is_own_reinstatement() || only_starts) && inputs.times.since_start(&run.id, now.mono) > Some(allowed);
         Run::Reinstate { is_overdue, has_routed: run.has_routed() }
     } else if watch.is_maintenance() {
         Run::Maintenance
