@@ -5,8 +5,8 @@ use std::time::Duration;
 use crate::decide::approval::forecast::time_for_dependents;
 use crate::decide::context::Inputs;
 use crate::decide::placement::observe::delays::Delays;
+use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::observe::fault::outage_start;
-use crate::decide::placement::observe::servers::Observed;
 use crate::decide::policy::{decide_by, time_to_decide};
 use crate::decide::regions::stored::Direction;
 use crate::journal::state::incident::Incident;
@@ -30,9 +30,9 @@ pub(crate) fn time_to_answer(
     }
     let own = time_to_decide(inputs, now, scenario, incident);
     let within_rpo = || {
-        let observed = Observed::new(inputs, now, Direction::named(inputs.settings, inputs, &scenario.name)?);
+        let observed = evidence(inputs, now, Direction::named(inputs.settings, inputs, &scenario.name)?);
         // Otherwise the next measurement brings the prediction down again.
-        let is_cut_off = observed.is_source_unanswered() || !observed.target_follows();
+        let is_cut_off = observed.is_source_unanswered || !observed.target_follows;
         time_within_rpo(inputs, now, scenario, incident).filter(|_| is_cut_off)
     };
     let Some(early) = time_for_dependents(inputs, now, &scenario.service).into_iter().chain(within_rpo()).min() else {

@@ -10,6 +10,7 @@ use rustc_hash::FxHashMap;
 
 use crate::decide::approval::pending::DueRequest;
 use crate::decide::placement::decided::DecidedUnits;
+use crate::decide::placement::trouble::Told;
 use crate::decide::state::ScenarioState;
 use crate::journal::state::ledger::Ledger;
 use crate::model::indexes::ScenarioIndex;
@@ -54,6 +55,8 @@ pub(crate) struct Decider {
     parts: Parts,
     units: Units,
     pub(super) decided: RefCell<DecidedUnits>,
+    /// What the pages have said about each service that is not at rest.
+    pub(crate) told: BTreeMap<ServiceName, Told>,
     /// True if a service has `after`.
     pub(super) has_dependencies: bool,
     /// The results of `time_for_dependents`, and the time for which they were computed.
@@ -81,6 +84,7 @@ impl Decider {
             parts: Parts::new(&settings),
             units: Units::default(),
             decided: RefCell::default(),
+            told: BTreeMap::new(),
             has_dependencies: has_dependencies(&settings),
             times_for_dependents: RefCell::default(),
             have_roles_changed: false,
@@ -101,6 +105,7 @@ impl Decider {
         self.services = ServiceIndex::new(&settings);
         self.severity_ranks = rank_severities(&settings);
         self.directions = index_directions(&settings);
+        self.told.retain(|service, _| self.directions.contains_key(service));
         self.parts = Parts::new(&settings);
         self.has_dependencies = has_dependencies(&settings);
         self.scenarios = carry_over(&self.settings, &settings, std::mem::take(&mut self.scenarios));
@@ -112,6 +117,7 @@ impl Decider {
     pub(crate) fn forget_decisions(&mut self) {
         self.scenarios.iter_mut().for_each(ScenarioState::forget_decisions);
         self.due_requests.clear();
+        self.told.clear();
     }
 
     /// Restores the state that a checkpoint saved.
@@ -181,6 +187,11 @@ impl Decider {
     pub(crate) fn invalidate_caches(&mut self) {
         self.decided.get_mut().clear();
         self.times_for_dependents.take();
+    }
+
+    /// Drops the state that was read for a service, because what is remembered about its outage has changed.
+    pub(crate) fn invalidate_member(&mut self, service: &ServiceName) {
+        self.decided.get_mut().forget_member(service);
     }
 
     /// Returns true once after a change of roles that other scenarios depend on.

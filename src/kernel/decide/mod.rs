@@ -21,4 +21,3 @@ pub(crate) mod regions;
 pub(crate) mod replication;
 pub(crate) mod sizes;
 pub(crate) mod state;
-pub(crate) mod worse_outage;

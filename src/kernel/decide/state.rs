@@ -1,10 +1,6 @@
 //! The in-memory state of a scenario.
 
-use serde::{Deserialize, Serialize};
-
 use crate::decide::downtime::{Downtime, DowntimeLimits};
-use crate::decide::placement::conflict::Conflict;
-use crate::decide::placement::service_state::RegionId;
 use crate::detect::voting::quorum_loss::Outage;
 use crate::model::{MonoTime, ProbeName, Truth};
 
@@ -30,40 +26,16 @@ pub(crate) struct ScenarioState {
     pub(crate) silenced_until: Option<MonoTime>,
     /// The time since which the databases or the traffic have differed from the stored roles.
     pub(crate) differs_since: Option<MonoTime>,
-    /// The conflict that this process has reported last.
-    pub(crate) reported_conflict: Option<ReportedConflict>,
     /// The time since which clients have been sent only to regions that cannot serve them.
     pub(crate) astray_since: Option<MonoTime>,
     /// The time at which the databases were last probed out of turn, because of an outage.
     pub(crate) reports_requested: Option<MonoTime>,
     /// The probes of the condition that have been seen working during the open incident.
     pub(crate) working_parts: Option<Vec<ProbeName>>,
-    /// The way out that people were told of while the failover is blocked.
-    pub(crate) told_way_out: Option<ToldWayOut>,
     /// The time at which the decision may change without new events.
     pub(crate) wake: Option<MonoTime>,
     /// True if only a new event can change the scenario.
     pub(crate) is_settled: bool,
-}
-
-/// What makes a conflict a new one. Its text also has amounts, which keep changing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ReportedConflict {
-    pub(crate) conflict: (Conflict, RegionId),
-    pub(crate) first_offer: Option<RegionId>,
-    /// True if its page has the command that ends it in favor of an active region that has lost data.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) offers_discard: bool,
-    /// True if a name leads to the region that shows it. `reprotect` is refused then. For an old journal, true if a
-    /// second region takes writes and may have clients.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) has_traffic: bool,
-    /// True if the clients are sent to the region that shows it, and its application fails. No incident watches that one.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) fails_clients: bool,
-    /// True if a maintenance window keeps it from paging.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_silenced: bool,
 }
 
 impl Default for ScenarioState {
@@ -79,11 +51,9 @@ impl Default for ScenarioState {
             is_silenced: false,
             silenced_until: None,
             differs_since: None,
-            reported_conflict: None,
             astray_since: None,
             reports_requested: None,
             working_parts: None,
-            told_way_out: None,
             wake: None,
             is_settled: false,
         }
@@ -161,15 +131,4 @@ mod tests {
         assert_eq!((state.truth, state.lacks_quorum, state.met_since), (Truth::True, true, Some(at(2))));
         assert!(state.unknown_since.is_none() && state.not_before.is_none() && state.wake.is_none());
     }
-}
-
-/// What the last page about a blocked failover could offer.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ToldWayOut {
-    /// The name of the hold that has paged.
-    pub(crate) hold: String,
-    /// The best region to serve from, and whether that takes an accepted loss.
-    pub(crate) offer: Option<(RegionId, bool)>,
-    /// The last time at which that was still so.
-    pub(crate) confirmed_at: MonoTime,
 }

@@ -197,6 +197,7 @@ impl Engine {
 
     /// Applies an event. Returns true if an evaluation is needed.
     fn apply_event(&mut self, now: Now, event: EngineEvent) -> bool {
+        self.decider.invalidate_caches();
         let sets_dirty_itself = matches!(
             event,
             EngineEvent::Probed { .. }

@@ -42,11 +42,19 @@ pub(super) struct TrackedOutage {
 pub(super) fn track_direction(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>) -> TrackedOutage {
     let Direction { index, scenario, .. } = direction;
     let outage = evaluate_direction(cx.inputs(), now, direction);
+    let confirmation = |cx: &RunContext<'_>| {
+        let state = cx.decider.state(index);
+        (state.truth, state.met_since, state.lacks_quorum, state.is_silenced)
+    };
+    let before = confirmation(cx);
     let truth = if is_left_to_other(cx.inputs(), now, direction, outage.truth) {
         confirm_silently(&mut cx.decide_context(), now, index, scenario, outage)
     } else {
         confirm(&mut cx.decide_context(), now, index, scenario, outage)
     };
+    if confirmation(cx) != before {
+        cx.decider.invalidate_member(direction.service());
+    }
     // This may change the active region, or pass the incident to another direction.
     let is_supervised = supervise(cx, now, direction);
     let is_owner = direction.is_active(cx.journal.ledger()) && !is_left_to_other(cx.inputs(), now, direction, truth);

@@ -24,6 +24,13 @@ impl Effects {
         }
     }
 
+    pub(crate) fn notices(&self) -> impl Iterator<Item = &Notice> {
+        self.0.iter().filter_map(|effect| match effect {
+            EngineEffect::Notify(notice) => Some(notice),
+            _ => None,
+        })
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

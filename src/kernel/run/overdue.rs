@@ -1,10 +1,11 @@
-//! Pages when a step keeps failing or puts the RTO at risk, when the RTO is missed, and when a reprotect makes no progress.
+//! Finds that a step keeps failing or puts the RTO at risk, that the RTO is missed, or that a reprotect makes no progress.
 
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::placement::advice::alternatives;
 use crate::decide::placement::observe::held_up::overrun_time;
+use crate::decide::placement::trouble::{Deadline, Delay, Pace};
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;
@@ -21,97 +22,104 @@ use crate::run::steps::end::stop_of;
 use crate::run::steps::retry::is_optional;
 use crate::run::title::step_title;
 use crate::wording::advice::{Advice, Suggestion};
-use crate::wording::{Lateness, RunFact, SlowStep, StepTitle};
+use crate::wording::{Headline, Lateness, RunFact, SlowStep, StepTitle};
 
 /// The time for which a step of a reprotect may report nothing new, unless its estimate is longer.
 const MAX_SILENCE: Duration = Duration::from_mins(10);
 /// The time for which its provider may report it as stalled.
 const MAX_STALL: Duration = Duration::from_secs(30);
 
-/// Pages at most once per run for an RTO at risk, and once for a missed RTO. From then on, it pages whenever a run that
-/// has got going again stalls anew: that is another fault, and nothing else would report it before the step's timeout.
+/// How late a run is, and why.
+pub(crate) struct Timing {
+    pub(crate) delay: Delay,
+    /// The step that is late, or will be first.
+    slowest: Option<StepIndex>,
+    /// The time at which the delay may change without new events.
+    wake: Option<MonoTime>,
+}
+
+/// True if the run's delay is a part of the trouble of a service with several regions, which has one rule for its pages.
+pub(crate) fn is_paged_by_placement(inputs: Inputs<'_>, run: &RunLedger) -> bool {
+    let scenario = inputs.decider.scenario(&run.scenario);
+    !inputs.status.is_standalone() && scenario.is_some_and(|own| own.regions.is_some() && own.service == run.service)
+}
+
+/// Times a run, and pages about any other than those.
+///
+/// That is at most once for an RTO at risk, and once for a missed RTO. From then on, it pages whenever a run that has got
+/// going again stalls anew: that is another fault, and nothing else would report it before the step's timeout.
 pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, barriers: &Barriers) {
-    driver.overdue.wake = None;
-    let Some(run) = cx.journal.ledger().runs.get(&driver.run) else { return };
-    if run.purpose.is_background() || BackupPlan::of(&run.plan).is_some() {
-        // No outage waits for it.
+    let timing = timing(cx, now, driver);
+    driver.overdue.wake = timing.as_ref().and_then(|timing| timing.wake);
+    let Some(timing) = timing.filter(|_| !is_paged_by_placement(cx.inputs(), cx.journal.run(&driver.run))) else {
         return;
+    };
+    let (Delay { deadline, pace, .. }, paged) = (timing.delay.clone(), &mut driver.overdue);
+    let has_missed = std::mem::replace(&mut paged.is_ahead, deadline == Deadline::Ahead) && deadline != Deadline::Ahead;
+    if pace == Pace::WithinEstimate && deadline != Deadline::Ahead {
+        paged.has_warned = false;
+    }
+    if has_missed || (pace >= Pace::Slow && !paged.has_warned) {
+        paged.has_warned |= pace >= Pace::Slow;
+        let subject = lateness_subject(cx.inputs(), now, driver, barriers, &timing, has_missed);
+        cx.notify_run(now, NoticeKind::RunOverdue, Importance::Page, &driver.run, subject);
+    }
+}
+
+/// Returns `None` if nobody waits for the run.
+pub(crate) fn timing(cx: &RunContext<'_>, now: Now, driver: &Driver) -> Option<Timing> {
+    let run = cx.journal.ledger().runs.get(&driver.run).filter(|run| run.ended.is_none() && run.abort.is_none())?;
+    if run.purpose.is_background() || BackupPlan::of(&run.plan).is_some() {
+        return None;
     }
     if run.is_reprotect() {
-        return check_progress(cx, now, driver);
+        return time_reprotect(now, run, driver).filter(|_| !cx.is_suspended(&run.id));
     }
     let is_recovery = !matches!(run.purpose, Purpose::Drill { .. } | Purpose::TwoPrimaries { .. });
     let is_outage = !run.is_planned() || run.has_begun_move() || run.interrupted_at().is_some();
-    if !is_recovery || !is_outage || run.ended.is_some() || run.abort.is_some() || run.is_recovered() {
-        return;
+    if !is_recovery || !is_outage || run.is_recovered() {
+        return None;
     }
     // A planned move has no RTO: any overrun after its fence is unplanned downtime.
-    let has_rto = !run.is_planned() && !run.lacks_rto();
-    let time_left = has_rto.then(|| (run.outage_start + run.rto.get()).since(now.wall));
-    let due = time_left.filter(|time_left| !time_left.is_zero()).map(|time_left| now.mono + time_left);
-    let has_passed = std::mem::replace(&mut driver.overdue.is_ahead, due.is_some()) && due.is_none();
+    let (deadline, due) = match time_left(now, run) {
+        _ if run.is_planned() || run.lacks_rto() => (Deadline::None, None),
+        Duration::ZERO => (Deadline::Passed, None),
+        left => (Deadline::Ahead, Some(now.mono + left)),
+    };
     let failing = first_failing(run, driver);
-    let holding = failing.filter(|(at, _)| *at <= now.mono);
-    let slowest = holding.or_else(|| first_overrun(cx.inputs(), run, driver));
-    if due.is_none() && slowest.is_some_and(|(at, _)| now.mono < at) {
-        driver.overdue.has_warned = false;
-    }
     let is_paused = cx.journal.ledger().paused.is_some();
-    let slowest = if is_paused { paused_interruption(now, run) } else { slowest };
-    let slowest = slowest.filter(|_| !driver.overdue.has_warned);
-    let overrun = if cx.is_suspended(&run.id) && !is_paused { None } else { slowest };
-    let warn_at = overrun.map(|(at, _)| match due {
+    let holding = failing.filter(|(at, _)| *at <= now.mono && !is_paused);
+    let slowest = match is_paused {
+        true => paused_interruption(now, run),
+        false => holding.or_else(|| first_overrun(cx.inputs(), run, driver)),
+    };
+    let warn_at = slowest.filter(|_| is_paused || !cx.is_suspended(&run.id)).map(|(at, _)| match due {
         // Warn early enough to leave an operator a quarter of the RTO.
         Some(due) if at <= now.mono && holding.is_none() => {
             at.max(due.minus(remaining_estimate(run) + run.rto.get() / 4))
         }
         _ => at,
     });
-    let upcoming = warn_at.into_iter().chain(failing.map(|(at, _)| at)).filter(|at| now.mono < *at);
-    driver.overdue.wake = upcoming.chain(due).min();
-    let (id, rto) = (run.id.clone(), run.rto.get());
-    let (lateness, step) = match slowest {
-        _ if has_passed => {
-            let open = run.step_indexes().find(|index| !run.steps[*index].is_finished() && run.is_step_ready(*index));
-            (Lateness::HasMissed { rto }, slowest.map(|(_, index)| index).or(open))
-        }
-        Some((_, index)) if warn_at.is_some_and(|at| at <= now.mono) => {
-            let lateness = match (time_left, due) {
-                (None, _) if !run.is_planned() => Lateness::Stalls,
-                (None, _) => Lateness::StallsInPlannedMove,
-                (Some(_), Some(_)) if holding.is_some() => Lateness::Stalls,
-                (Some(left), Some(_)) => Lateness::MayMiss { rto, left },
-                (Some(_), None) => Lateness::StallsPast { rto },
-            };
-            (lateness, Some(index))
-        }
-        _ => return,
+    let pace = match warn_at {
+        Some(at) if at <= now.mono && holding.is_some() => Pace::Failing,
+        Some(at) if at <= now.mono => Pace::Slow,
+        _ if slowest.is_some_and(|(at, _)| now.mono < at) => Pace::WithinEstimate,
+        _ => Pace::Unknown,
     };
-    let titled = step.map(|index| (index, step_title(run, index)));
-    let step = titled.as_ref().map(|(index, name)| {
-        let awaited = driver.waits_for(cx.journal.ledger(), *index).map(|(other, _)| &other.id);
-        match (slow_step(now, run, driver, *index, name), awaited.or(barriers.awaited(&id, *index))) {
-            (SlowStep::NotStarted(_), Some(other)) => SlowStep::WaitsFor { name, run: other },
-            (step, _) => step,
-        }
-    });
-    // The page about the stop may have been replaced since, and this one would then be the newest without a command.
-    let advice = if is_paused { Advice(vec![Suggestion::EndPause]) } else { alternatives(cx.inputs(), now, run) };
-    let stop = titled.as_ref().filter(|_| advice.is_empty()).and_then(|(index, _)| match &run.steps[*index].state {
-        StepState::Parked { reason } => Some(stop_of(cx.inputs(), now, run, driver, *index, without_output(reason))),
-        _ => None,
-    });
-    let subject = RunFact::Late { lateness, step, advice: &advice, stop: stop.as_ref() }.of(&id);
-    driver.overdue.has_warned |= warn_at.is_some_and(|at| at <= now.mono);
-    cx.notify_run(now, NoticeKind::RunOverdue, Importance::Page, &id, subject);
+    let upcoming = warn_at.into_iter().chain(failing.map(|(at, _)| at)).filter(|at| now.mono < *at);
+    Some(Timing {
+        delay: Delay { run: run.id.clone(), deadline, pace },
+        slowest: slowest.map(|(_, index)| index),
+        wake: upcoming.chain(due).min(),
+    })
 }
 
-/// Pages once for a reprotect that makes no progress. Its steps may take a day, so their timeouts come too late.
-fn check_progress(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) {
-    let run = cx.journal.run(&driver.run);
-    if driver.overdue.has_warned || run.ended.is_some() || run.abort.is_some() || cx.is_suspended(&run.id) {
-        return;
-    }
+fn time_left(now: Now, run: &RunLedger) -> Duration {
+    (run.outage_start + run.rto.get()).since(now.wall)
+}
+
+/// The steps of a reprotect may take a day, so their timeouts come too late. It is slow once it reports nothing new.
+fn time_reprotect(now: Now, run: &RunLedger, driver: &Driver) -> Option<Timing> {
     let due_at = |index: StepIndex| {
         let (step, activity) = (&run.plan.steps[index], &driver.steps[index]);
         let is_running = step.work.action().is_some()
@@ -120,17 +128,58 @@ fn check_progress(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) {
         let silent_since = activity.progressed.or(activity.started)?;
         is_running.then(|| (silent_since + patience, index))
     };
-    let Some((due, index)) = run.step_indexes().filter_map(due_at).min() else { return };
-    if now.mono < due {
-        driver.overdue.wake = Some(due);
-        return;
+    let (due, index) = run.step_indexes().filter_map(due_at).min()?;
+    // A copy that keeps stalling for a while pages only once.
+    let pace = if now.mono < due { Pace::Unknown } else { Pace::Slow };
+    Some(Timing {
+        delay: Delay { run: run.id.clone(), deadline: Deadline::None, pace },
+        slowest: Some(index),
+        wake: Some(due).filter(|due| now.mono < *due),
+    })
+}
+
+/// Words a delay. `has_missed` is true at the end of the RTO.
+pub(crate) fn lateness_subject(
+    inputs: Inputs<'_>,
+    now: Now,
+    driver: &Driver,
+    barriers: &Barriers,
+    timing: &Timing,
+    has_missed: bool,
+) -> Headline {
+    let run = &inputs.ledger.runs[&driver.run];
+    let open = || run.step_indexes().find(|index| !run.steps[*index].is_finished() && run.is_step_ready(*index));
+    let titled = timing.slowest.or_else(open).map(|index| (index, step_title(run, index)));
+    let step = titled.as_ref().map(|(index, name)| {
+        let awaited = driver.waits_for(inputs.ledger, *index).map(|(other, _)| &other.id);
+        match (slow_step(now, run, driver, *index, name), awaited.or(barriers.awaited(&run.id, *index))) {
+            (SlowStep::NotStarted(_), Some(other)) => SlowStep::WaitsFor { name, run: other },
+            (step, _) => step,
+        }
+    });
+    let advice = match inputs.ledger.paused {
+        Some(_) => Advice(vec![Suggestion::EndPause]),
+        // The first command would order the return that is under way, and the next would undo it.
+        None if run.is_reinstatement() && timing.delay.pace == Pace::WithinEstimate => Advice::default(),
+        None => alternatives(inputs, now, run),
+    };
+    if let Some(step) = step.filter(|_| run.is_reprotect()) {
+        return RunFact::ReprotectStalls { step, advice: &advice }.of(&run.id);
     }
-    let id = run.id.clone();
-    let advice = &alternatives(cx.inputs(), now, run);
-    let subject =
-        RunFact::ReprotectStalls { step: slow_step(now, run, driver, index, &step_title(run, index)), advice }.of(&id);
-    driver.overdue.has_warned = true;
-    cx.notify_run(now, NoticeKind::RunOverdue, Importance::Page, &id, subject);
+    let rto = run.rto.get();
+    let lateness = match (timing.delay.deadline, timing.delay.pace) {
+        (Deadline::Passed, pace) if has_missed || pace < Pace::Slow => Lateness::HasMissed { rto },
+        (Deadline::Passed, _) => Lateness::StallsPast { rto },
+        (Deadline::None, _) if run.is_planned() => Lateness::StallsInPlannedMove,
+        (Deadline::None, _) | (Deadline::Ahead, Pace::Failing) => Lateness::Stalls,
+        (Deadline::Ahead, _) => Lateness::MayMiss { rto, left: time_left(now, run) },
+    };
+    // The page about the stop may have been replaced since, and this one would then be the newest without a command.
+    let stop = titled.as_ref().filter(|_| advice.is_empty()).and_then(|(index, _)| match &run.steps[*index].state {
+        StepState::Parked { reason } => Some(stop_of(inputs, now, run, driver, *index, without_output(reason))),
+        _ => None,
+    });
+    RunFact::Late { lateness, step, advice: &advice, stop: stop.as_ref() }.of(&run.id)
 }
 
 /// Returns the step that has met only errors for the longest, and the time from which that holds the recovery up. Such an

@@ -3,9 +3,9 @@
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
 use crate::decide::placement::observe::control::take_control;
+use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::observe::fault::lossless_plan;
 use crate::decide::placement::observe::parts::machines;
-use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::service_state::{Database, Machines, Traffic};
 use crate::decide::regions::all_active::{open_healthy_regions, size_for_load};
 use crate::decide::regions::stored::{Direction, is_standby_run};
@@ -191,14 +191,14 @@ pub(crate) fn enlist_services(cx: &mut RunContext<'_>, now: Now, others: &[Direc
 /// True if the database or the process that a move leaves may work and have the clients, now or by the time that the
 /// move interrupts them.
 fn may_cut_off_clients(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, plan: &Plan) -> bool {
-    let observed = Observed::new(inputs, now, direction);
+    let observed = evidence(inputs, now, direction);
     let is_interruption_late = || !preparations(plan).is_empty();
-    let may_work = match observed.source() {
-        _ if observed.is_source_lost() => is_interruption_late(),
+    let may_work = match observed.source {
+        _ if observed.is_source_lost => is_interruption_late(),
         Database::Absent => machines(inputs, now, direction, &direction.pair.from) == Machines::Answer,
         source => matches!(source, Database::Writable | Database::Unspecified | Database::Unknown),
     };
-    may_work && observed.traffic(&direction.pair.from) != Traffic::Elsewhere
+    may_work && observed.source_traffic != Traffic::Elsewhere
 }
 
 /// Returns the steps that prove the routers of a move. This daemon's own switches need no proof.

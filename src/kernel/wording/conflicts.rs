@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::advice::Advice;
-use super::headline::join;
+use super::headline::{join, optional};
 use crate::model::{Epoch, ProbeName, RegionName, ServiceName};
 
 /// A conflict that the region `other` shows, with the choices that resolve it.
@@ -19,10 +19,10 @@ pub(crate) struct ConflictReport {
 
 #[derive(Clone, Debug)]
 pub(crate) enum ConflictFact {
-    /// `label` is the name that `failoverd failover` takes.
+    /// `label` is the name that `failoverd failover` takes, unless every region is down.
     OtherDaemon {
         daemon: String,
-        label: String,
+        label: Option<String>,
         /// The best choice, if a plain `failover` would be refused for its loss.
         costly_offer: Option<String>,
         second_primary: Option<RegionName>,
@@ -41,6 +41,7 @@ pub(crate) enum ConflictFact {
     OtherPrimaryIsLost,
     ActiveLostData,
     MoveIsStuck,
+    MoveIsStuckWithoutWayBack,
     TargetIsLost,
     BothAreLost,
     ActiveIsStandby,
@@ -83,12 +84,16 @@ impl fmt::Display for ConflictReport {
         let problem = match fact {
             ConflictFact::OtherDaemon { daemon, label, costly_offer, second_primary } => format!(
                 "{}another daemon, {daemon}, manages the same database with a state of its own, so this one changes \
-                 nothing. Stop one of them, or make them members of one cluster. If it was lost with its region: {}",
+                 nothing. Stop one of them, or make them members of one cluster{}",
                 second_primary
                     .as_ref()
                     .map(|region| format!("the database in {region} accepts writes too, and "))
                     .unwrap_or_default(),
-                costly_offer.clone().unwrap_or_else(|| format!("`failoverd failover {label}`"))
+                optional(
+                    ". If it was lost with its region: ",
+                    costly_offer.clone().or(label.as_ref().map(|label| format!("`failoverd failover {label}`"))),
+                    ""
+                )
             ),
             ConflictFact::UnknownEpoch { epoch } => format!(
                 "a target holds epoch {epoch}, so the state is older than the servers. Nothing is changed until every \
@@ -118,6 +123,9 @@ impl fmt::Display for ConflictReport {
             }
             ConflictFact::MoveIsStuck => {
                 format!("{active} is fenced or stopped, and its clients cannot be moved to {other}")
+            }
+            ConflictFact::MoveIsStuckWithoutWayBack => {
+                format!("the database in {active} is down, and its clients cannot be moved to {other}")
             }
             ConflictFact::ActiveIsStandby => {
                 format!("the database in the active region {active} is a standby and accepts no writes")

@@ -52,6 +52,7 @@ pub(crate) enum OutageFact<'a> {
         next: &'a NextStep<'a>,
     },
     StillDown {
+        region: &'a RegionName,
         next: &'a NextStep<'a>,
     },
     MayBeWorse {
@@ -176,7 +177,9 @@ impl OutageFact<'_> {
             Self::Worse { faults, next } => {
                 return Headline::new(format!("{about} has got worse: {} down. {next}", format_names(faults)));
             }
-            Self::StillDown { next } => return Headline::new(format!("{about} is still down. {next}")),
+            Self::StillDown { region, next } => {
+                return Headline::new(format!("{about} is still down in {region}. {next}"));
+            }
             Self::MayBeWorse { parts, next } => {
                 let parts = format_names(parts);
                 return Headline::new(format!("{about} may have got worse: {parts} cannot be observed now. {next}"));

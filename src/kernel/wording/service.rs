@@ -29,6 +29,10 @@ pub(crate) enum ServiceFact<'a> {
     Conflict {
         text: &'a str,
     },
+    /// The same, while customers are down.
+    DownInConflict {
+        text: &'a str,
+    },
     ConflictOver {
         region: &'a RegionName,
     },
@@ -202,6 +206,7 @@ impl ServiceFact<'_> {
                 format!("{service}: the state was older than the servers, which confirm that it runs in {region}")
             }
             Self::Conflict { text } => format!("{service}: {text}"),
+            Self::DownInConflict { text } => format!("{service} is down: {text}"),
             Self::WritesSaved { report, run } => format!("{service}: {}", report.of_run(run)),
             Self::ConflictOver { region } => format!("{service} runs only in {region} again"),
             Self::RunsWithUnit { region } => {

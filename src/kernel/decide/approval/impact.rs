@@ -1,8 +1,8 @@
 //! What a failover would change and give up, for the person who decides on it.
 
 use crate::decide::context::Inputs;
+use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::observe::fault::lossless_plan;
-use crate::decide::placement::observe::servers::Observed;
 use crate::decide::regions::stored::Direction;
 use crate::model::{AdjustmentKind, EffectKind, HumanDuration, Now, ScenarioSettings, Step};
 use crate::report::view::Impact;
@@ -35,7 +35,7 @@ pub(crate) fn impact(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) 
         loss_grows: loss.zip(scenario.rpo).is_some_and(|(loss, rpo)| loss > rpo)
             && inputs.monitor.is_loss_growing(scenario, now.mono),
         may_be_cut_off: Direction::named(inputs.settings, inputs, &scenario.name)
-            .is_some_and(|direction| Observed::new(inputs, now, direction).may_source_be_cut_off()),
+            .is_some_and(|direction| evidence(inputs, now, direction).may_source_be_cut_off),
         promotes: promotions.map(|spec| spec.target.clone()).collect(),
         changes,
         irreversible: point.map(|step| change_of(step).unwrap_or_else(|| Change::Step(&step.name).to_string())),

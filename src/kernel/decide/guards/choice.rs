@@ -7,7 +7,8 @@ use crate::decide::guards::target::{StandbyApplication, fitness_guards, member_l
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::choices::TakenDown;
 use crate::decide::placement::decision::{Objection, failover_objection};
-use crate::decide::placement::observe::servers::{Observed, foreign_record};
+use crate::decide::placement::observe::evidence::evidence;
+use crate::decide::placement::observe::servers::foreign_record;
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::service_state::{ACTIVE, Database};
 use crate::decide::placement::work::has_cheaper_remedy;
@@ -29,7 +30,7 @@ pub(crate) fn choice_guard(cx: GuardContext<'_>, index: ScenarioIndex) -> Option
     // A move that was just given up may have left the active database fenced. The next one would keep it so.
     if assessment.member[ACTIVE].database == Database::Unknown
         && inputs.ledger.newest_run_of(incident).is_some_and(RunLedger::is_superseded)
-        && Observed::new(inputs, now, direction).is_fence_about_to_show()
+        && evidence(inputs, now, direction).source_before_run == Some(Database::Fenced)
     {
         return Some(Guard::new(GuardName::Choice, Some(Hold::Confirming { until: now.wall })));
     }

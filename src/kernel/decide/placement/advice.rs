@@ -11,7 +11,10 @@ use crate::decide::placement::choices::{Choice, Obstacle};
 use crate::decide::placement::conflict::Conflict;
 use crate::decide::placement::observe::circumstances::circumstances;
 use crate::decide::placement::observe::control::{MAX_EPOCH, other_daemon, unknown_epoch};
-use crate::decide::placement::observe::servers::{Observed, missing_databases};
+use crate::decide::placement::observe::evidence::{
+    evidence, has_source_started_read_only, may_be_cached_at_target, stray_names,
+};
+use crate::decide::placement::observe::servers::missing_databases;
 use crate::decide::placement::observe::serving::serving;
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::offers::{
@@ -29,7 +32,7 @@ use crate::detect::replication::known_gap::allowance_for_gap;
 use crate::event::Command;
 use crate::journal::state::run::RunLedger;
 use crate::model::time_format::{allowance_for, with_growth};
-use crate::model::{Hold, HumanDuration, Mode, Now, ServiceName, Symptom};
+use crate::model::{Hold, HumanDuration, Mode, Now, ServiceName};
 use crate::report::view::ChoiceView;
 use crate::wording::advice::{Advice, Caveat, CommandLine, Cost, Goal, Offer, Remedy, Suggestion};
 use crate::wording::conflicts::{ConflictFact, ConflictReport};
@@ -98,9 +101,8 @@ pub(crate) fn other_choices(inputs: Inputs<'_>, now: Now, direction: Direction<'
 /// Like [`advise`], for a page about a run. It is empty unless the run has left its service without a primary.
 pub(crate) fn alternatives(inputs: Inputs<'_>, now: Now, run: &RunLedger) -> Advice {
     // To go on without a target would cause an outage.
-    let is_target_down = Direction::named(inputs.settings, inputs, &run.scenario).is_some_and(|direction| {
-        run.abort.is_none() && Observed::new(inputs, now, direction).target() == Database::Down
-    });
+    let is_target_down = Direction::named(inputs.settings, inputs, &run.scenario)
+        .is_some_and(|direction| run.abort.is_none() && evidence(inputs, now, direction).target == Database::Down);
     let is_outage = is_target_down || run.has_begun_move() || inputs.ledger.open_incident(&run.scenario).is_some();
     // What follows a switchover that has undone itself is decided anew, and has its own pages.
     let is_undone = run.is_planned_switchover() && run.is_aborted_by_failure();
@@ -172,9 +174,10 @@ pub(crate) fn conflict_report(
             label: match first_offer(inputs, now, assessment) {
                 // As after a restart that has left the active database held, beside a standby that is down.
                 Some(ACTIVE) if !member[ACTIVE].database.can_serve() => {
-                    format!("{service}@{}", assessment.name(ACTIVE))
+                    Some(format!("{service}@{}", assessment.name(ACTIVE)))
                 }
-                _ => assessment.direction(assessment.decision.target.unwrap_or(ACTIVE)).scenario.failover_name(),
+                None if member.all().all(|id| member[id].database == Database::Down) => None,
+                _ => Some(assessment.direction(assessment.decision.target.unwrap_or(ACTIVE)).scenario.failover_name()),
             },
             second_primary: member
                 .others()
@@ -205,6 +208,7 @@ pub(crate) fn conflict_report(
         Conflict::MoveIsStuck => match (member[ACTIVE].database, member[region].database) {
             (Database::Down, Database::Down) => ConflictFact::BothAreLost,
             (_, Database::Down) => ConflictFact::TargetIsLost,
+            (Database::Down, _) => ConflictFact::MoveIsStuckWithoutWayBack,
             _ => ConflictFact::MoveIsStuck,
         },
         Conflict::ActiveIsStandby => ConflictFact::ActiveIsStandby,
@@ -212,9 +216,9 @@ pub(crate) fn conflict_report(
         Conflict::WritableStandby => ConflictFact::WritableStandby {
             can_reprotect: check_source(inputs, now, assessment.direction(region)).is_ok(),
         },
-        Conflict::TrafficAtStandby => ConflictFact::TrafficAtStandby {
-            probes: Observed::new(inputs, now, assessment.direction(region)).names().astray(),
-        },
+        Conflict::TrafficAtStandby => {
+            ConflictFact::TrafficAtStandby { probes: stray_names(inputs, now, assessment.direction(region)) }
+        }
         Conflict::OtherPrimaryIsLost => ConflictFact::OtherPrimaryIsLost,
         Conflict::ProcessStopped => ConflictFact::ProcessStopped,
         Conflict::TrafficUnknown => ConflictFact::TrafficUnknown,
@@ -222,10 +226,7 @@ pub(crate) fn conflict_report(
     let mut advice = if fact.names_remedy() { Advice::default() } else { list_offers(inputs, now, assessment) };
     if is_alert_only(inputs, assessment) && !advice.is_empty() {
         advice.0.insert(0, Suggestion::RaiseMode);
-        let mut primaries = Observed::new(inputs, now, assessment.directions[0]).sources();
-        if conflict == Conflict::ActiveIsFenced
-            && primaries.any(|primary| primary.has(Symptom::Held) && !primary.has(Symptom::HeldByAgent))
-        {
+        if conflict == Conflict::ActiveIsFenced && has_source_started_read_only(inputs, now, assessment.directions[0]) {
             advice.0.insert(0, Suggestion::EndReadOnly);
         }
     }
@@ -237,16 +238,9 @@ pub(crate) fn conflict_report(
 }
 
 /// Returns the region that a page offers first.
-pub(crate) fn first_offer(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Option<RegionId> {
+fn first_offer(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Option<RegionId> {
     let offered = offered_choices(&assessment.member, &assessment.decision, circumstances(inputs, now, assessment));
     offered.first().map(|choice| choice.region)
-}
-
-/// True if a page would offer to stay, and so to overwrite a fuller copy. It does not while a run of the unit does that.
-pub(super) fn offers_discard(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> bool {
-    let (member, circumstances) = (&assessment.member, circumstances(inputs, now, assessment));
-    way_to_stay(member, circumstances) == Some(WayToStay::Reprotect { discard: true })
-        && offered_choices(member, &assessment.decision, circumstances).iter().any(|choice| choice.region == ACTIVE)
 }
 
 /// Returns the command that makes a region the primary, with the allowance that it needs.
@@ -367,7 +361,7 @@ fn allowance(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, region: 
             && member[id].database == Database::Writable
             && (member.has_clients(id)
                 || is_routed_to(id)
-                || Observed::new(inputs, now, assessment.direction(id)).names().may_be_cached_at_target())
+                || may_be_cached_at_target(inputs, now, assessment.direction(id)))
     };
     let elsewhere = member.others().map(|id| assessment.amount_only_in(id, region)).max().unwrap_or(Amount::None);
     if elsewhere != Amount::None

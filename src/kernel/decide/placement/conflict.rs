@@ -3,11 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use crate::decide::placement::action::Action;
-use crate::decide::placement::choices::{Obstacle, own_choice};
 use crate::decide::placement::ending::Ending;
 use crate::decide::placement::service_state::{
-    ACTIVE, Answer, Data, Database, FenceOwner, Fitness, Move, MoveProgress, MoveStage, OutageStage, Region, RegionId,
-    Replication, Router, ServiceState, StrayPart, Succession, Traffic, Writes,
+    ACTIVE, Answer, Data, Database, FenceOwner, MoveProgress, MoveStage, OutageStage, Region, RegionId, Replication,
+    Router, ServiceState, StrayPart, Succession, Traffic, Writes,
 };
 
 /// The most urgent comes first.
@@ -17,7 +16,7 @@ pub(crate) enum Conflict {
     OtherDaemon,
     UnknownEpoch,
     ActiveLostData,
-    /// A move has cut off the clients or lost its target, and every way out may lose writes.
+    /// Customers are down, their move does not advance, and the daemon has no better choice.
     MoveIsStuck,
     ActiveIsStandby,
     ActiveIsFenced,
@@ -42,8 +41,17 @@ pub(super) fn conflict(member: &ServiceState, id: RegionId, action: Action) -> O
         _ => {}
     }
     if let Some(current) = member.current_move() {
-        let needs_operator = current.to == id && action == Action::Wait && current.progress != MoveProgress::Advancing;
-        return (needs_operator && is_move_stuck(member, current)).then_some(Conflict::MoveIsStuck);
+        // A run that waits for a person has asked already. Its router may be why it has stopped.
+        let has_stalled = match current.progress {
+            MoveProgress::Advancing => false,
+            MoveProgress::Halted => member.router == Router::Fails,
+            _ => true,
+        };
+        // Once the clients have been sent, the move finishes as long as its target is there.
+        let may_not_finish = current.stage < MoveStage::Routed || region.database == Database::Down;
+        let needs_operator =
+            current.to == id && action == Action::Wait && has_stalled && may_not_finish && member.is_down();
+        return needs_operator.then_some(Conflict::MoveIsStuck);
     }
     match (member[ACTIVE].database, region.database) {
         _ if region.data == Data::AheadOfActive => Some(Conflict::ActiveLostData),
@@ -110,32 +118,6 @@ fn does_rejoin_wait_for_traffic(member: &ServiceState, region: Region) -> bool {
         && region.replication != Replication::FromActive
         && region.database.answers()
         && member[ACTIVE].database.can_serve()
-}
-
-/// True if a move that does not advance has left the clients without a service, so that a person must choose a way out.
-fn is_move_stuck(member: &ServiceState, current: Move) -> bool {
-    let (active, target, stay) = (member[ACTIVE], member[current.to], own_choice(member, ACTIVE));
-    let is_cut_off =
-        active.database == Database::Fenced || (current.has_stopped_workloads && active.database.can_serve());
-    // The last page has offered the way back. No incident reports its loss, since the move has left that region.
-    let is_way_back_lost = active.database == Database::Down && member.outage.is_none();
-    match own_choice(member, current.to).obstacle {
-        // A way back that works may give up what was written to the target.
-        _ if (current.progress, target.database) == (MoveProgress::TargetLost, Database::Down) => {
-            is_way_back_lost || (stay.is_offered() && stay.loss > Writes::WithinRpo)
-        }
-        Some(Obstacle::Router) => is_cut_off,
-        // The run has found that fence in place, so only a person may lift it.
-        Some(Obstacle::Stuck) if member.router == Router::Fails && is_cut_off && member.has_clients(ACTIVE) => true,
-        _ if active.database == Database::Down => member.router == Router::Fails && is_way_back_lost,
-        Some(Obstacle::Stuck | Obstacle::PartMissing) => {
-            matches!(target.fitness, Fitness::ApplicationFails | Fitness::PartMissing)
-                && is_cut_off
-                && stay.obstacle.is_none()
-                && current.stage < MoveStage::Routed
-        }
-        _ => false,
-    }
 }
 
 /// Returns the part that explains the outage, if only an operator may set it right.
@@ -256,12 +238,16 @@ mod tests {
     }
 
     #[test]
-    fn a_move_is_stuck_when_the_clients_are_held_at_its_fence() {
-        let mut service = healthy();
-        service.regions[ACTIVE.0].database = Database::Fenced;
-        service.run = Some(Run::Move(moving(MoveKind::Planned, MoveStage::Fenced, MoveProgress::Stuck)));
-        assert_eq!(in_west(&service), None);
-        service.router = Router::Fails;
-        assert_eq!(in_west(&service), Some(Conflict::MoveIsStuck));
+    fn a_move_is_stuck_when_it_stalls_while_customers_are_down() {
+        let with = |database, progress| {
+            let mut service = healthy();
+            service.regions[ACTIVE.0].database = database;
+            service.run = Some(Run::Move(moving(MoveKind::Planned, MoveStage::Fenced, progress)));
+            in_west(&service)
+        };
+        assert_eq!(with(Database::Fenced, MoveProgress::Stuck), Some(Conflict::MoveIsStuck));
+        assert_eq!(with(Database::Writable, MoveProgress::Stuck), None);
+        assert_eq!(with(Database::Fenced, MoveProgress::Advancing), None);
+        assert_eq!(with(Database::Fenced, MoveProgress::Halted), None);
     }
 }

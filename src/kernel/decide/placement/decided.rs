@@ -1,12 +1,16 @@
 //! Keeps the situation of a unit with its decision for one evaluation, so that its members do not each read all others.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
+
+use rustc_hash::FxHashMap;
 
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::decision::{Decision, decide};
-use crate::decide::placement::service_state::{Data, ServiceState, UnitRegionId};
+use crate::decide::placement::evidence::Evidence;
+use crate::decide::placement::service_state::{ACTIVE, Data, Database, FenceOwner, ServiceState, UnitRegionId};
 use crate::decide::placement::situation::{Losses, Phase, ServiceId, Situation, UnitMove};
+use crate::model::indexes::ScenarioIndex;
 use crate::model::{MonoTime, RegionName, ServiceName};
 
 /// What was read about a member beside its parts.
@@ -57,6 +61,7 @@ impl DecidedUnit {
     pub(crate) fn decide(&mut self) {
         self.situation.ongoing = self.readings.iter().filter_map(|reading| reading.ongoing).max();
         self.share_measurements();
+        self.share_fence();
         let mut costs = BTreeMap::<UnitRegionId, (Amount, usize)>::new();
         for (member, reading) in self.situation.members.iter().zip(&self.readings) {
             for region in member.all() {
@@ -76,6 +81,20 @@ impl DecidedUnit {
         self.extra = costs.keys().copied().map(extra).collect();
         self.lacks = costs.into_keys().map(lacks).collect();
         self.decision = decide(&self.situation);
+    }
+
+    /// Lets the members of a move know that the fence on their databases is that of its lead. Their own runs have only taken
+    /// its result, so each by itself would take it for an operator's, and see no way back.
+    fn share_fence(&mut self) {
+        let Some(UnitMove { phase: Phase::Open(lead), .. }) = self.situation.ongoing else { return };
+        let lead = self.situation.member(lead);
+        let fenced = if lead.is_fenced_by_daemon() { lead.databases.clone() } else { return };
+        for member in &mut self.situation.members {
+            let is_covered = member.databases.iter().all(|own| fenced.contains(own));
+            if is_covered && member.current_move().is_some() && member[ACTIVE].database == Database::Fenced {
+                member.fence = FenceOwner::Daemon;
+            }
+        }
     }
 
     /// Gives the members that use the same servers one account of each region's data and of its own writes.
@@ -142,9 +161,12 @@ pub(crate) type UnitKey = (ServiceName, RegionName);
 #[derive(Debug, Default)]
 pub(crate) struct DecidedUnits {
     at: MonoTime,
-    units: HashMap<UnitKey, Arc<DecidedUnit>>,
+    units: FxHashMap<UnitKey, Arc<DecidedUnit>>,
+    /// Each with the position of the journal from which it was read.
+    members: FxHashMap<ServiceName, (u64, ServiceState, Reading)>,
+    evidence: FxHashMap<ScenarioIndex, (u64, Evidence)>,
     /// By the unit and the target, with the position of the journal from which each was read.
-    progress: HashMap<(UnitKey, RegionName), (u64, Arc<Progress>)>,
+    progress: FxHashMap<(UnitKey, RegionName), (u64, Arc<Progress>)>,
 }
 
 impl DecidedUnits {
@@ -163,6 +185,36 @@ impl DecidedUnits {
         Arc::clone(progress)
     }
 
+    /// Returns a member as it was read, unless the journal has changed since.
+    pub(super) fn member(&mut self, now: MonoTime, seq: u64, service: &ServiceName) -> Option<(ServiceState, Reading)> {
+        self.advance(now);
+        let (_, member, reading) = self.members.get(service).filter(|(read_at, ..)| *read_at == seq)?;
+        Some((member.clone(), reading.clone()))
+    }
+
+    pub(super) fn insert_member(
+        &mut self,
+        seq: u64,
+        service: &ServiceName,
+        (member, reading): (ServiceState, Reading),
+    ) {
+        self.members.insert(service.clone(), (seq, member, reading));
+    }
+
+    pub(super) fn evidence(&mut self, now: MonoTime, seq: u64, direction: ScenarioIndex) -> Option<Evidence> {
+        self.advance(now);
+        self.evidence.get(&direction).filter(|(read_at, _)| *read_at == seq).map(|(_, evidence)| evidence.clone())
+    }
+
+    pub(super) fn insert_evidence(&mut self, seq: u64, direction: ScenarioIndex, evidence: Evidence) {
+        self.evidence.insert(direction, (seq, evidence));
+    }
+
+    /// Call this after a change of what the decider remembers about a service, such as the time of its outage.
+    pub(crate) fn forget_member(&mut self, service: &ServiceName) {
+        self.members.remove(service);
+    }
+
     pub(super) fn take(&mut self, now: MonoTime, key: &UnitKey) -> Option<Arc<DecidedUnit>> {
         self.advance(now);
         self.units.remove(key)
@@ -174,6 +226,8 @@ impl DecidedUnits {
 
     pub(crate) fn clear(&mut self) {
         self.units.clear();
+        self.members.clear();
+        self.evidence.clear();
         self.progress.clear();
     }
 }

@@ -3,12 +3,13 @@
 //! ```text
 //! servers, traffic ─┐
 //!                   ├─→ situation ─→ choices ─→ decision ─→ work ─→ a record, or a run (run/placement)
-//! journal ──────────┘                   └─→ offers ─→ advice
+//! journal ──────────┘                   └─→ offers ─→ trouble ─→ a page, with advice
 //! ```
 //!
 //! Read `service_state`, `situation`, `choices`, `decision` with `ending`, `work` with `conflict`, and `offers` in that
 //! order. They are pure, and know no clock, probe or text, so `model_check` can search every history of a small world
-//! through them. `observe` builds what they read, and `advice` words what `offers` has selected.
+//! through them. `observe` builds what they read, `trouble` says when people are paged, and `advice` words what
+//! `offers` has selected.
 //!
 //! A *unit* is the services that must move together, because they share a database or a name. Each is a *member* of it.
 //!
@@ -44,6 +45,7 @@ pub(crate) mod conflict;
 pub(crate) mod decided;
 pub(crate) mod decision;
 pub(crate) mod ending;
+pub(crate) mod evidence;
 #[cfg(test)]
 mod examples;
 #[cfg(test)]
@@ -53,4 +55,5 @@ pub(crate) mod offers;
 pub(crate) mod record;
 pub(crate) mod service_state;
 pub(crate) mod situation;
+pub(crate) mod trouble;
 pub(crate) mod work;

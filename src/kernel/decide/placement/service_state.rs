@@ -512,6 +512,20 @@ impl ServiceState {
         self[id].database.can_serve() && is_healthy && self.has_clients(id)
     }
 
+    /// True if customers are known not to be served. That is judged where they are sent, also during a move.
+    pub(crate) fn is_down(&self) -> bool {
+        let fails_clients = |id: RegionId| match id {
+            ACTIVE => {
+                self.outage.is_some()
+                    || self.current_move().is_some_and(|current| current.has_stopped_workloads)
+                    || matches!(self[id].database, Database::Down | Database::Fenced | Database::Standby)
+            }
+            _ => self[id].fails_clients() || self[id].application == Application::Down,
+        };
+        self.all().any(|id| self.has_clients(id) && fails_clients(id))
+            || (self.outage.is_some() && !self.all().any(|id| self.serves(id)))
+    }
+
     /// Returns what would end the outage without a move, as far as the databases are in order.
     pub(crate) fn repair(&self) -> Option<Repair> {
         self.outage?.repair.filter(|_| self[ACTIVE].database.can_serve() && self.current_move().is_none())

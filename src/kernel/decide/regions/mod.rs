@@ -3,6 +3,7 @@
 pub(crate) mod all_active;
 pub(crate) mod edited;
 pub(crate) mod following;
+pub(crate) mod lapse;
 pub(crate) mod parts;
 pub(crate) mod source;
 pub(crate) mod stored;

@@ -1,8 +1,8 @@
 //! Checks that the active region is fit to be copied over another.
 
 use crate::decide::context::Inputs;
+use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::observe::identity::is_fuller_copy;
-use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::service_state::{Database, Traffic};
 use crate::decide::regions::stored::Direction;
 use crate::model::{Health, Now, Plan, Truth};
@@ -25,12 +25,12 @@ pub(crate) fn check_source_database(
     now: Now,
     direction: Direction<'_>,
 ) -> Result<(), UnsafeSource> {
-    let observed = Observed::new(inputs, now, direction);
-    let is_served_nowhere = matches!(observed.target(), Database::Fenced | Database::Standby)
-        && observed.names().application(&direction.pair.from) == Health::Down;
-    if !observed.source().can_serve() {
+    let observed = evidence(inputs, now, direction);
+    let is_served_nowhere =
+        matches!(observed.target, Database::Fenced | Database::Standby) && observed.source_application == Health::Down;
+    if !observed.source.can_serve() {
         Err(UnsafeSource::NotWritable(direction.pair.from.clone()))
-    } else if observed.traffic(&direction.pair.to) == Traffic::Here && !is_served_nowhere {
+    } else if observed.target_traffic == Traffic::Here && !is_served_nowhere {
         Err(UnsafeSource::TargetServes(direction.pair.to.clone()))
     } else {
         Ok(())
@@ -47,7 +47,7 @@ pub(crate) fn check_overwrite(
     check_source_database(inputs, now, direction)?;
     if discard {
         Ok(())
-    } else if Observed::new(inputs, now, direction).is_source_emptied() {
+    } else if evidence(inputs, now, direction).is_source_emptied {
         Err(UnsafeSource::Empty(direction.pair.from.clone()))
     } else if is_fuller_copy(inputs, direction) || is_fuller_for_other_member(inputs, direction) {
         Err(UnsafeSource::LostData(direction.pair.from.clone()))

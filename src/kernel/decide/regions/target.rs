@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::placement::decision::{ServiceDecision, failover_objection};
-use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::service_state::{ACTIVE, Database, RegionId};
 use crate::decide::placement::work::is_rejoin_way_out;
@@ -69,7 +69,7 @@ pub(crate) fn aim_failover(cx: &mut DecideContext<'_>, now: Now, assessment: &As
     // After a run, the probes report one by one, and the first to do so is no better for that.
     let is_standby = !member[current].was_tried && !member[current].awaits_rejoin;
     let is_unread = is_standby && member[current].database == Database::Unknown;
-    if is_unread && Observed::new(inputs, now, owner).awaits_results() {
+    if is_unread && evidence(inputs, now, owner).awaits_results {
         return;
     }
     let is_undecided = match incident.policy_decision {

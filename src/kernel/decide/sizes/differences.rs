@@ -4,7 +4,7 @@
 //! place: what an autoscaler or a person makes of it later is left alone.
 
 use crate::decide::context::DecideContext;
-use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::regions::all_active::is_drain;
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::decide::sizes::wanted;
@@ -108,9 +108,7 @@ pub(crate) fn compare_probed(cx: &mut DecideContext<'_>, now: Now, direction: Di
 /// connections when the name is set right.
 pub(crate) fn track_stray_clients(cx: &mut DecideContext<'_>, now: Now, direction: Direction<'_>) {
     let inputs = cx.inputs();
-    if Observed::new(inputs, now, direction).names().is_database_name_astray()
-        && direction.active_move(inputs.ledger).is_none()
-    {
+    if evidence(inputs, now, direction).is_database_name_astray && direction.active_move(inputs.ledger).is_none() {
         compare_probed(cx, now, direction, &Disconnect.in_region(&direction.pair.to));
     }
 }

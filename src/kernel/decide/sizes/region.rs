@@ -2,7 +2,7 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::placement::observe::assess;
-use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::service_state::{Database, Traffic};
 use crate::decide::regions::all_active::{drains, is_drained, sized_region};
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
@@ -68,14 +68,15 @@ fn among_directions(
         Some(_) => RegionRole::Returning,
         None => RegionRole::Standby,
     };
-    let observed = Observed::new(inputs, now, direction);
-    let others: Vec<Traffic> = directions.iter().map(|other| observed.traffic(&other.pair.to)).collect();
-    let is_routed = match observed.traffic(&direction.pair.from) {
+    let observed = evidence(inputs, now, direction);
+    let others: Vec<Traffic> = directions.iter().map(|other| evidence(inputs, now, *other).target_traffic).collect();
+    let own = if direction.pair.from == *region { observed.source_traffic } else { observed.target_traffic };
+    let is_routed = match observed.source_traffic {
         active if active == Traffic::Elsewhere || others.contains(&Traffic::Here) => Truth::False,
-        active if active == Traffic::Unknown || observed.traffic(region) == Traffic::Unknown => Truth::Unknown,
+        active if active == Traffic::Unknown || own == Traffic::Unknown => Truth::Unknown,
         _ => Truth::True,
     };
-    let is_writable = match observed.source() {
+    let is_writable = match observed.source {
         Database::Unknown => Truth::Unknown,
         database if database.can_serve() => Truth::True,
         _ => Truth::False,
@@ -85,12 +86,12 @@ fn among_directions(
         scenario: direction.index,
         role,
         is_routed,
-        is_idle_behind_silent_router: observed.names().has_no_answer()
+        is_idle_behind_silent_router: observed.has_router_no_answer
             && is_outage_unrouted(inputs, directions)
             && !has_clients(inputs, now, direction),
         is_writable,
-        refuses_writes: role != RegionRole::Active && matches!(observed.target(), Database::Standby | Database::Fenced),
-        is_service_healthy: is_healthy(inputs, now, direction.scenario) && observed.names().serving_standby().is_none(),
+        refuses_writes: role != RegionRole::Active && matches!(observed.target, Database::Standby | Database::Fenced),
+        is_service_healthy: is_healthy(inputs, now, direction.scenario) && observed.serving_standby.is_none(),
         up_since: up_since(inputs, leaving.scenario),
     })
 }

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::decide::downtime::Downtime;
-use crate::decide::state::{ReportedConflict, ScenarioState, ToldWayOut};
+use crate::decide::placement::trouble::Told;
+use crate::decide::state::ScenarioState;
 use crate::detect::detector::Detector;
 use crate::detect::monitor::MonitorState;
 use crate::detect::voting::quorum::PeerVote;
@@ -18,8 +19,8 @@ use crate::journal::state::ledger::IllegalRecord;
 use crate::journal::times::MonotonicTimes;
 use crate::model::response::order::Orders;
 use crate::model::{
-    IncidentId, JournalFormat, JournalRecord, Membership, MonoTime, Now, ProbeName, ScenarioName, Settings, Truth,
-    VantageId,
+    IncidentId, JournalFormat, JournalRecord, Membership, MonoTime, Now, ProbeName, ScenarioName, ServiceName,
+    Settings, Truth, VantageId,
 };
 use crate::notify::notifier::{HangingCommits, NotificationSchedule, ProbeDown, Reminders, ScenarioNotices};
 use crate::run::runs::RunsSnapshot;
@@ -92,6 +93,8 @@ struct VolatileState {
     reminders: Reminders,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     hanging_commits: BTreeMap<ProbeName, HangingCommits>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    told: BTreeMap<ServiceName, Told>,
     #[serde(default, skip_serializing_if = "Orders::is_empty")]
     unrecorded_orders: Orders,
     #[serde(default, skip_serializing_if = "WaitingMoves::is_empty")]
@@ -150,15 +153,11 @@ struct ScenarioSnapshot {
     #[serde(skip_serializing_if = "Option::is_none")]
     differs_since: Option<MonoTime>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    reported_conflict: Option<ReportedConflict>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     astray_since: Option<MonoTime>,
     #[serde(skip_serializing_if = "Option::is_none")]
     reports_requested: Option<MonoTime>,
     #[serde(skip_serializing_if = "Option::is_none")]
     working_parts: Option<Vec<ProbeName>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    told_way_out: Option<ToldWayOut>,
     wake: Option<MonoTime>,
 }
 
@@ -195,11 +194,9 @@ impl ScenarioSnapshot {
             is_silenced: state.is_silenced,
             silenced_until: state.silenced_until,
             differs_since: state.differs_since,
-            reported_conflict: state.reported_conflict,
             astray_since: state.astray_since,
             reports_requested: state.reports_requested,
             working_parts: state.working_parts.clone(),
-            told_way_out: state.told_way_out.clone(),
             wake,
         }
     }
@@ -227,11 +224,9 @@ impl ScenarioSnapshot {
             is_silenced: self.is_silenced,
             silenced_until: self.silenced_until,
             differs_since: self.differs_since,
-            reported_conflict: self.reported_conflict,
             astray_since: self.astray_since,
             reports_requested: self.reports_requested,
             working_parts: self.working_parts,
-            told_way_out: self.told_way_out,
             wake,
             is_settled: false,
         };
@@ -281,6 +276,7 @@ impl Engine {
             shutting_down: self.status.is_shutting_down(),
             reminders: self.notifier.reminders().clone(),
             hanging_commits: self.notifier.hanging_commits.clone(),
+            told: decider.told.clone(),
             unrecorded_orders: self.journal.unrecorded_orders.clone(),
             waiting_moves: self.runs.waiting.clone(),
             databases_visited_at: self.databases_visited_at,
@@ -334,6 +330,7 @@ impl Engine {
         engine.decider.restore(states, saved.orphans);
         engine.notifier.restore(notices, saved.reminders, saved.notification_schedule);
         engine.notifier.hanging_commits = saved.hanging_commits;
+        engine.decider.told = saved.told;
         let monitor = &mut engine.monitor;
         let VolatileState { detectors, peers, last_ballots, started, tilt_until, .. } = saved;
         monitor.restore(MonitorState { detectors, peers, last_ballots, started, tilt_until });

@@ -8,7 +8,7 @@ use crate::decide::context::Inputs;
 use crate::decide::guards::guard::{Guard, GuardContext};
 use crate::decide::guards::target::lacks_only_application;
 use crate::decide::maintenance::blocking_window;
-use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::evidence::{evidence, replication_error};
 use crate::decide::placement::observe::shared_servers::stored_sharers;
 use crate::decide::placement::observe::standby::{standby_fact, standby_state};
 use crate::decide::placement::service_state::Database;
@@ -143,7 +143,7 @@ fn check_target(
         let gap = ProtectionGap::SharesServer { service: direction.service(), other };
         broken.mark(Reason::PlanNotReady, || gap.to_string());
     }
-    let takes_writes = |other: &Direction<'_>| Observed::new(inputs, now, *other).target() == Database::Writable;
+    let takes_writes = |other: &Direction<'_>| evidence(inputs, now, *other).target == Database::Writable;
     if let Some(other) = directions.iter().find(|other| other.index != direction.index && takes_writes(other)) {
         broken.mark(Reason::NeedsReprotect, || standby_fact(*other, StandbyState::NeedsReprotect).to_string());
     }
@@ -155,10 +155,9 @@ fn check_target(
         _ => Some(Reason::NoStandby),
     };
     if let Some(reason) = reason {
-        let mut standbys = Observed::new(inputs, now, direction).targets();
-        let error = standbys.find_map(|standby| standby.facts.as_ref()?.replication_error.as_deref());
+        let error = replication_error(inputs, now, direction);
         let state = standby_fact(direction, state);
-        broken.mark(reason, || match error {
+        broken.mark(reason, || match error.as_deref() {
             Some(error) => ProtectionGap::ReplicationFails { state, error }.to_string(),
             None => state.to_string(),
         });
@@ -185,9 +184,9 @@ fn left_to_operator(inputs: Inputs<'_>, directions: &[Direction<'_>], mode: Mode
 
 /// True if the standby has no primary to replicate from. The data-loss guard then says whether it may take over.
 fn has_lost_source(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
-    let observed = Observed::new(inputs, now, direction);
-    let is_failing = observed.is_source_failing() || inputs.ledger.open_incident(&direction.scenario.name).is_some();
-    is_failing && !observed.source().answers() && direction.pending(inputs.ledger).is_none()
+    let observed = evidence(inputs, now, direction);
+    let is_failing = observed.is_source_failing || inputs.ledger.open_incident(&direction.scenario.name).is_some();
+    is_failing && !observed.source.answers() && direction.pending(inputs.ledger).is_none()
 }
 
 /// True if only the application of a standby fails, and has not passed its check since its database became a standby.

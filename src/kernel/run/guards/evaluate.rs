@@ -7,9 +7,10 @@ use crate::decide::context::Inputs;
 use crate::decide::guards::evaluate::control_guard;
 use crate::decide::guards::guard::GuardContext;
 use crate::decide::one_way::failback::failback_scenario;
+use crate::decide::placement::observe::evidence::unanswered_names;
 use crate::decide::placement::observe::fences::is_target_cut_off;
 use crate::decide::placement::observe::lost_primary::fails_for_lost_primary;
-use crate::decide::placement::observe::servers::{Observed, foreign_record};
+use crate::decide::placement::observe::servers::foreign_record;
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::parts::scenario_of_run;
 use crate::decide::regions::stored::Direction;
@@ -182,10 +183,11 @@ impl<'a> RunGuards<'a> {
 
     /// Returns the probes that must read the record before the gate opens. A router that is known to be silent delays
     /// no promotion.
-    pub(crate) fn unread_record(&self) -> Vec<&'a Detector> {
+    pub(crate) fn unread_record(&self) -> Vec<ProbeName> {
         let Some(direction) = self.direction_with_record() else { return Vec::new() };
-        let unanswered = Observed::new(self.inputs, self.now, direction).names().unanswered_probes();
-        unanswered.filter(|probe| self.gate == Gate::BeforeTraffic || probe.attempted_at().is_none()).collect()
+        let mut unanswered = unanswered_names(self.inputs, self.now, direction);
+        unanswered.retain(|(_, has_tried)| self.gate == Gate::BeforeTraffic || !has_tried);
+        unanswered.into_iter().map(|(probe, _)| probe).collect()
     }
 
     /// Objects to overwriting a record that leads to no region, which may have been read only after the run started.

@@ -7,7 +7,8 @@ use crate::decide::context::Inputs;
 use crate::decide::placement::action::Action;
 use crate::decide::placement::advice::conflict_report;
 use crate::decide::placement::observe::assess;
-use crate::decide::placement::observe::servers::{Freshness, Observed};
+use crate::decide::placement::observe::evidence::freshness;
+use crate::decide::placement::observe::servers::Freshness;
 use crate::decide::placement::service_state::{ACTIVE, Control, Database, Traffic};
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::source::{check_overwrite, discards};
@@ -53,7 +54,7 @@ pub(crate) fn pass_evidence_gate(
     let previous = activity.gate.take();
     let since = previous.as_ref().map_or(now.mono, |wait| wait.since);
     let Freshness { outdated: requested, max_age } =
-        direction.map(|direction| Observed::new(inputs, now, direction).freshness(since)).unwrap_or_default();
+        direction.map(|direction| freshness(inputs, now, direction, since)).unwrap_or_default();
     let missing = match direction {
         None => MissingEvidence::ScenarioRemoved,
         Some(_) if !requested.is_empty() => MissingEvidence::FreshResults,

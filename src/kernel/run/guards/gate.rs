@@ -54,7 +54,7 @@ impl GateWait {
             }
             None => false,
         };
-        let unread = guards.unread_record().into_iter().map(|probe| probe.settings.name.clone());
+        let unread = guards.unread_record();
         let requested = guards.probes().into_iter().filter(is_stale).chain(unread).collect();
         Self { since: now, wake: now, requested, probes: Vec::new(), why: String::new() }
     }
@@ -88,7 +88,7 @@ pub(crate) fn pass_gate(
     let answer_due = |probe: &ProbeName| {
         let detector = guards.detector(probe)?;
         let asked_at = driver.asked_lost_at.filter(|_| is_lost(probe)).unwrap_or(wait.since);
-        let is_record = unread.iter().any(|record| record.settings.name == *probe);
+        let is_record = unread.contains(probe);
         let attempt = detector.settings.timeout.get().max(REFRESH_TIMEOUT);
         let timeout = match (is_belated && is_lost(probe), is_record) {
             (true, _) => attempt * 2 + REFRESH_TIMEOUT,

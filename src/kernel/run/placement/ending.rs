@@ -6,8 +6,8 @@ use crate::decide::guards::admit::{Occasion, Request, admit};
 use crate::decide::placement::choices::Obstacle;
 use crate::decide::placement::ending::Ending;
 use crate::decide::placement::observe::Assessment;
+use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::observe::progress::arrived_member;
-use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::service_state::{
     ACTIVE, Control, Database, Machines, MoveKind, MoveProgress, MoveStage, RegionId,
 };
@@ -47,7 +47,7 @@ fn may_end(cx: &RunContext<'_>, now: Now, assessment: &Assessment<'_>, run: &Run
     match ending {
         // The end of a fence elsewhere makes the database unknown until its next probe. A rejoin may be the way out.
         Ending::ActiveIsDown if run.is_reprotect() => {
-            !Observed::new(cx.inputs(), now, assessment.direction(ACTIVE)).is_source_about_to_confirm()
+            !evidence(cx.inputs(), now, assessment.direction(ACTIVE)).is_source_about_to_confirm()
         }
         Ending::ActiveIsDown => true,
         // A member with databases of its own needs its run until that has promoted them.

@@ -1,5 +1,6 @@
 //! Carries out the decisions about a service with several regions: it starts and ends their runs.
 
+mod act;
 pub(crate) mod ending;
 pub(crate) mod outcome;
 mod processes;
@@ -9,4 +10,5 @@ pub(crate) mod schedule;
 pub(crate) mod supervise;
 pub(crate) mod switchover;
 pub(crate) mod take_part;
+pub(crate) mod tell;
 pub(crate) mod unit_return;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
+use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::observe::fences::{has_fenced_source, is_source_cut_off};
 use crate::decide::placement::observe::progress::arrived_member;
-use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standby::may_be_erased;
 use crate::decide::placement::observe::standby::{MAX_ATTEMPTS, may_reprotect};
 use crate::decide::placement::service_state::Database;
@@ -63,7 +63,7 @@ pub(crate) fn activate_target(cx: &mut RunContext<'_>, now: Now, id: &RunId) {
     if !is_standby_run(inputs, run) && (is_own_plan || run.moves()) {
         // A move of ours has also given up what a third region had taken as a primary.
         let mut others = active_directions(cx.settings, inputs, direction.service());
-        others.retain(|other| Observed::new(inputs, now, *other).was_target_primary());
+        others.retain(|other| evidence(inputs, now, *other).was_target_primary);
         let former_primaries: Vec<_> = others.iter().map(|other| &other.pair.to).collect();
         let roles = roles_after_move(inputs, now, direction, Some(run), &former_primaries);
         let plan = if is_own_plan { Some(run.plan.name.clone()) } else { direction.pair.switchover.clone() };
@@ -204,12 +204,12 @@ fn record_given_up_move(cx: &mut RunContext<'_>, now: Now, direction: Direction<
     if arrived_member(inputs, now, direction).is_some() {
         return;
     }
-    let has_source = matches!(Observed::new(inputs, now, direction).source(), Database::Writable | Database::Fenced)
+    let has_source = matches!(evidence(inputs, now, direction).source, Database::Writable | Database::Fenced)
         || is_source_cut_off(inputs, now, &[direction]);
     let has_fenced = has_fenced_source(inputs, now, direction, run);
     let has_stopped = run.has_resized(&AdjustmentKind::Stop.in_region(&direction.pair.from));
     let restart = plan_duration(inputs.ledger, &run.plan);
-    let can_restart = has_stopped && Observed::new(inputs, now, direction).source().can_serve();
+    let can_restart = has_stopped && evidence(inputs, now, direction).source.can_serve();
     let has_grown = run.steps_with(EffectKind::Scale).any(|step| run.may_have_changed(step));
     let is_recorded = if run.may_have_promoted() {
         // Without a source or another move, an operator may be about to finish this one by hand.

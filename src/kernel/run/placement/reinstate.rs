@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
+use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::observe::fences::{fencing_move, is_held_by_restart};
 use crate::decide::placement::observe::parts::lacks_process;
-use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::service_state::{Database, Traffic};
 use crate::decide::regions::stored::{Direction, last_run_end, store_roles, wake_at};
 use crate::journal::state::run::RunLedger;
@@ -47,34 +47,29 @@ impl Reinstatement {
     pub(crate) fn back_from(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<Self> {
         let back = direction.reversed(inputs.settings, inputs)?.scenario;
         let mut plan = bind_plan(inputs.settings, back.plan.as_ref(), &Arguments::new())?;
-        let (observed, growth) = (Observed::new(inputs, now, direction), scales_beside_promotion(&plan));
+        let (observed, growth) = (evidence(inputs, now, direction), scales_beside_promotion(&plan));
         let keeps_traffic = has_left_traffic(inputs, now, direction);
         // Such a region is fenced once the router shows that the clients have left it.
-        let may_have_clients = !keeps_traffic && observed.traffic(&direction.pair.to) == Traffic::Unknown;
-        let cuts_off_clients =
-            observed.target().takes_writes() && observed.traffic(&direction.pair.to) == Traffic::Here;
+        let may_have_clients = !keeps_traffic && observed.target_traffic == Traffic::Unknown;
+        let cuts_off_clients = observed.target.takes_writes() && observed.target_traffic == Traffic::Here;
         let (start, stop) = (Start.in_region(&direction.pair.from), Stop.in_region(&direction.pair.to));
         let was_stopped = has_stopped_workloads(inputs, direction) || lacks_process(inputs, now, direction);
         remove_steps(&mut plan, |step| match (&step.work, effect(step)) {
             _ if step.terms.is_part_of(&start) => !was_stopped,
             _ if step.terms.is_part_of(&stop) => !was_stopped || may_have_clients,
-            (_, Some(EffectKind::Fence)) => observed.target() == Database::Standby || may_have_clients,
+            (_, Some(EffectKind::Fence)) => observed.target == Database::Standby || may_have_clients,
             (_, Some(EffectKind::Route)) => keeps_traffic,
             // The health check guards only a change of the traffic, away from a region that could go on serving.
             (Work::VerifyProbe { .. }, _) => {
-                let are_at_standby =
-                    observed.target() == Database::Standby && observed.traffic(&direction.pair.to) == Traffic::Here;
-                keeps_traffic
-                    || cuts_off_clients
-                    || are_at_standby
-                    || observed.traffic(&direction.pair.from) == Traffic::Here
+                let are_at_standby = observed.target == Database::Standby && observed.target_traffic == Traffic::Here;
+                keeps_traffic || cuts_off_clients || are_at_standby || observed.source_traffic == Traffic::Here
             }
             // The active region has never shrunk.
             _ => growth.contains(&step.name) || step.terms.adjustment().is_some(),
         });
         // A name that is on its way to a region which cannot be fenced takes the clients there for a while, whatever
         // follows. They would find that region without what they had written here, so the name is called back first.
-        if let Some(run) = begun_move(inputs, direction).filter(|_| !observed.target().answers()) {
+        if let Some(run) = begun_move(inputs, direction).filter(|_| !observed.target.answers()) {
             run.routes_under_way().for_each(|route| move_before_promotions(&mut plan, route));
         }
         plan.name = PlanName::new(format!("{}@reinstate", plan.name));
@@ -152,8 +147,8 @@ fn has_left_traffic(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> b
     if inputs.ledger.lead_of(run).is_some_and(RunLedger::has_routed) {
         return false;
     }
-    let (observed, mut routes) = (Observed::new(inputs, now, direction), run.steps_with(EffectKind::Route));
-    match (observed.traffic(&direction.pair.from), observed.traffic(&direction.pair.to)) {
+    let (observed, mut routes) = (evidence(inputs, now, direction), run.steps_with(EffectKind::Route));
+    match (observed.source_traffic, observed.target_traffic) {
         (Traffic::Here, Traffic::Elsewhere) => !run.has_routed() && !routes.any(|step| run.is_done(step)),
         (Traffic::Elsewhere, _) | (_, Traffic::Here | Traffic::Unobserved) => false,
         _ => routes.all(|step| run.steps[step].attempts == 0 && !run.is_done(step)),
@@ -205,11 +200,11 @@ pub(super) fn restore_traffic(cx: &mut RunContext<'_>, now: Now, direction: Dire
 
 /// True if another service of the same database has begun to lift the fence, or may have done so since it was read.
 fn is_lifted_by_other(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
-    let (shared, observed) = (inputs.decider.units(), Observed::new(inputs, now, direction));
+    let (shared, observed) = (inputs.decider.units(), evidence(inputs, now, direction));
     shared.group_of(direction.service()).iter().filter(|other| *other != direction.service()).any(|other| {
         let has_begun = inputs.ledger.roles.get(other).is_some_and(|roles| roles.lifts > 0);
         let is_unread =
-            !observed.has_source_reported_after(last_run_end(inputs, now, other)) && !observed.is_source_unanswered();
+            !observed.has_source_reported_after(last_run_end(inputs, now, other)) && !observed.is_source_unanswered;
         (has_begun || is_unread) && shared.covers(other, direction.service())
     })
 }

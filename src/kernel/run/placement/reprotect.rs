@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
 use crate::decide::placement::observe::Assessment;
-use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::observe::standby::{RESUME_TIMEOUT, has_returned, is_reachable, may_reprotect};
 use crate::decide::placement::service_state::{ACTIVE, Database, MoveStage, Traffic};
 use crate::decide::placement::work::StandbyWork;
@@ -39,7 +39,7 @@ pub(crate) fn restore_standby(cx: &mut RunContext<'_>, now: Now, direction: Dire
     let pending = direction.pending(cx.journal.ledger()).cloned().unwrap_or_default();
     // The other services of a shared database wait until it follows. Their runs are for their compute and their steps.
     let is_keeper = direction.is_keeper(cx.inputs());
-    if !is_keeper && (next == StandbyWork::Fence || !Observed::new(cx.inputs(), now, direction).target_follows()) {
+    if !is_keeper && (next == StandbyWork::Fence || !evidence(cx.inputs(), now, direction).target_follows) {
         return;
     }
     if cx.journal.ledger().active_run_of(&direction.fence_lane()).is_some() {
@@ -132,14 +132,14 @@ fn fence_due(
     pending: &PendingRegion,
     next: StandbyWork,
 ) -> Option<MonoTime> {
-    let observed = Observed::new(inputs, now, direction);
-    let failed_at = observed.target_failed_at();
+    let observed = evidence(inputs, now, direction);
+    let failed_at = observed.target_failed_at;
     // A run along this direction either promotes the region or fences it itself. A restart may have lifted that fence.
     let is_handled = direction
         .active_run(inputs.ledger)
         .is_some_and(|run| !run.is_reprotect() || failed_at <= Some(now.mono_of(run.started)));
     // A former primary that can be reached before it has started is fenced then, unless its reprotect does that.
-    let is_about_to_start = observed.target() == Database::Down
+    let is_about_to_start = observed.target == Database::Down
         && pending.reason == PendingReason::WasActive
         && pending.fences + pending.attempts == 0
         && direction.pair.reprotect_when.is_some()
@@ -162,14 +162,14 @@ fn fence_due(
 
 /// Returns the time at which the reprotect starts by itself, or `None` if it does not.
 fn reprotect_due(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, pending: &PendingRegion) -> Option<MonoTime> {
-    let observed = Observed::new(inputs, now, direction);
+    let observed = evidence(inputs, now, direction);
     let stuck = stuck_reprotect(inputs, now, direction, pending);
     let request = Request { despite: stuck.as_ref(), ..Request::new(Occasion::AutomaticReprotect, direction.scenario) };
     if !may_reprotect(inputs, direction, pending)
         || !is_reachable(inputs, now, direction, pending)
-        || observed.awaits_results()
+        || observed.awaits_results
         || (check_source(inputs, now, direction).is_err() && !would_end_outage(inputs, now, direction))
-        || observed.is_source_emptied()
+        || observed.is_source_emptied
         || admit(inputs, now, request).is_err()
     {
         return None;
@@ -177,8 +177,8 @@ fn reprotect_due(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, pending
     let last_run = last_run_end(inputs, now, direction.service()).unwrap_or_default();
     let retry_at = if pending.attempts == 0 { MonoTime::ZERO } else { last_run + backoff(pending.attempts) };
     let may_resume = !pending.needs_run
-        && !matches!(observed.target(), Database::Writable | Database::WritableStandby | Database::Fenced);
-    let returned_at = observed.target_steady_since().unwrap_or_default().max(last_run);
+        && !matches!(observed.target, Database::Writable | Database::WritableStandby | Database::Fenced);
+    let returned_at = observed.target_steady_since.unwrap_or_default().max(last_run);
     Some(if may_resume { retry_at.max(returned_at + RESUME_TIMEOUT) } else { retry_at })
 }
 
@@ -202,7 +202,7 @@ fn stuck_reprotect(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, pendi
     let run =
         inputs.ledger.active_run_of(direction.service()).filter(|run| run.is_reprotect() && run.abort.is_none())?;
     let other = Direction::at(inputs.settings, inputs.decider.scenario_index(&run.scenario)?)?;
-    let is_stuck = run.is_failing() || Observed::new(inputs, now, other).target() == Database::Down;
+    let is_stuck = run.is_failing() || evidence(inputs, now, other).target == Database::Down;
     let is_waiting =
         other.index != direction.index && pending.reason == PendingReason::Orphaned && pending.attempts == 0;
     (is_stuck && is_waiting).then(|| run.id.clone())
@@ -238,7 +238,7 @@ pub(super) fn fence_old_side(cx: &mut RunContext<'_>, now: Now, assessment: &Ass
     let started = now.mono_of(run.started);
     let last_try = last_run_end(inputs, now, &back.fence_lane()).filter(|at| *at >= started);
     let changed_at = own_fence.map(|at| now.mono_of(at)).max(last_try);
-    let is_seen_since = Observed::new(inputs, now, direction).has_source_reported_after(changed_at);
+    let is_seen_since = evidence(inputs, now, direction).has_source_reported_after(changed_at);
     // The wait grows with the run, so that a fence that keeps failing does not fill the journal.
     let is_due = last_try.is_none_or(|at| now.mono >= at + (at.since(started) / 2).max(FIRST_BACKOFF));
     if (is_seen_since || current.has_unfinished_fence) && is_due && ledger.active_run_of(&back.fence_lane()).is_none() {

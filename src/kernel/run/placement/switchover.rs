@@ -7,8 +7,9 @@ use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, NotAdmitted, Occasion, Request, admit};
 use crate::decide::guards::limits::concurrency_hold;
 use crate::decide::guards::target::StandbyApplication;
+use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::observe::fault::is_application_failure;
-use crate::decide::placement::observe::servers::{Observed, foreign_record};
+use crate::decide::placement::observe::servers::foreign_record;
 use crate::decide::placement::observe::standby::{standby_fact, standby_state};
 use crate::decide::regions::source::{check_source, check_source_database};
 use crate::decide::regions::stored::{Direction, store_roles, wake_at};
@@ -80,12 +81,11 @@ fn check_roles<'a>(
         }
         _ => match check_source(inputs, now, direction) {
             // The run reads both servers again before its fence.
-            Err(UnsafeSource::NotWritable(_)) if Observed::new(inputs, now, direction).is_source_about_to_confirm() => {
-            }
+            Err(UnsafeSource::NotWritable(_)) if evidence(inputs, now, direction).is_source_about_to_confirm() => {}
             checked => checked?,
         },
     }
-    if Observed::new(inputs, now, direction).names().is_routing_unavailable() {
+    if evidence(inputs, now, direction).is_routing_unavailable {
         return Err(SwitchoverObstacle::RoutingUnavailable);
     }
     if occasion == Occasion::ScheduledSwitchover

@@ -2,8 +2,8 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Occasion, Request, admit};
+use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::observe::progress::arrived_member;
-use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::service_state::{Database, Traffic};
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::stored::{Direction, active_directions, roles_after_move, store_roles};
@@ -27,10 +27,7 @@ pub(crate) fn take_part(cx: &mut RunContext<'_>, now: Now, direction: Direction<
     let lead_id = lead.id.clone();
     // The lead's promotion is taken on trust, so one that is over must still be in effect.
     let has_same_database = !cx.decider.units().shares_only_traffic(&lead.service, direction.service());
-    if lead.ended.is_some()
-        && has_same_database
-        && Observed::new(cx.inputs(), now, direction).target() != Database::Writable
-    {
+    if lead.ended.is_some() && has_same_database && evidence(cx.inputs(), now, direction).target != Database::Writable {
         return;
     }
     let Ok(admitted) = admit(cx.inputs(), now, Request::new(Occasion::UnitMoves, direction.scenario)) else {
@@ -62,16 +59,15 @@ pub(crate) fn take_part(cx: &mut RunContext<'_>, now: Now, direction: Direction<
 /// Joins the unit. If the service's own move was given up, its names still lead to the lost primary. They leave too,
 /// or that server would have clients when it returns, and could not be fenced.
 fn catch_up_with_unit(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>) {
-    let (inputs, observed) = (cx.inputs(), Observed::new(cx.inputs(), now, direction));
+    let (inputs, observed) = (cx.inputs(), evidence(cx.inputs(), now, direction));
     let is_name_left = direction.was_tried(inputs, &[direction])
-        && observed.source() == Database::Down
-        && observed.traffic(&direction.pair.from) == Traffic::Here;
+        && observed.source == Database::Down
+        && observed.source_traffic == Traffic::Here;
     join_unit(cx, now, direction);
     let inputs = cx.inputs();
     // In mode `auto`, the unit is about to go on to a third region if the application works there.
     let will_go_on = || {
-        let works =
-            |other: Direction<'_>| Observed::new(inputs, now, other).names().application(&other.pair.to) == Health::Up;
+        let works = |other: Direction<'_>| evidence(inputs, now, other).target_application == Health::Up;
         effective_mode(inputs.settings, inputs.ledger, direction.scenario) == Mode::Auto
             && active_directions(inputs.settings, inputs, direction.service()).into_iter().any(works)
     };
@@ -147,7 +143,7 @@ pub(crate) fn enlist_by_identity(cx: &mut RunContext<'_>, now: Now, direction: D
 
 /// Returns the run of another service whose epoch the promoted databases hold.
 fn promoting_run(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<RunId> {
-    let epoch = Observed::new(inputs, now, direction).target_epoch()?;
+    let epoch = evidence(inputs, now, direction).target_epoch?;
     let last_moves = inputs.ledger.roles.values().filter_map(|roles| inputs.ledger.runs.get(roles.moved_by.as_ref()?));
     let run = inputs.ledger.active_runs().chain(last_moves).find(|run| run.epoch == epoch)?;
     let is_unknown_sharing =

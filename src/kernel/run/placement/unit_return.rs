@@ -3,7 +3,7 @@
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Occasion, Request, admit};
 use crate::decide::placement::observe::Assessment;
-use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::service_state::{Traffic, Writes};
 use crate::decide::regions::stored::{Direction, store_roles};
 use crate::model::response::service_roles::SharedMove;
@@ -46,7 +46,7 @@ pub(crate) fn recalls_of_others<'a>(
     returning: &[Direction<'_>],
 ) -> Vec<(Direction<'a>, Reinstatement)> {
     let is_left_behind = |other: &Direction<'_>| {
-        !Observed::new(inputs, now, direction).target().answers()
+        !evidence(inputs, now, direction).target.answers()
             && returning.iter().all(|member| member.index != other.index)
             && !inputs.decider.units().shares_only_traffic(direction.service(), other.service())
             && other.active_move(inputs.ledger).is_some()

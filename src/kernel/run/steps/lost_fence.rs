@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
-use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::evidence::is_source_out_of_reach;
 use crate::decide::regions::stored::Direction;
 use crate::event::EngineEffect;
 use crate::journal::state::run::{RunLedger, StepState};
@@ -54,5 +54,5 @@ fn cannot_arrive(inputs: Inputs<'_>, now: Now, run: &RunLedger, index: StepIndex
     let back = direction.reversed(inputs.settings, inputs);
     let own_fences = back.and_then(|back| inputs.settings.plan(back.pair.fence.as_ref()?));
     own_fences.is_some_and(|plan| plan.step(&run.plan.steps[index].name).is_some())
-        && Observed::new(inputs, now, direction).is_source_out_of_reach()
+        && is_source_out_of_reach(inputs, now, direction)
 }

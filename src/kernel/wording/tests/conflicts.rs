@@ -15,13 +15,14 @@ fn every_conflict() {
     let source = include_str!("../conflicts.rs");
     let east = || RegionName::from("east");
     let facts = [
-        OtherDaemon { costly_offer: None, second_primary: None, daemon: "dr-2".into(), label: "shop".into() },
+        OtherDaemon { costly_offer: None, second_primary: None, daemon: "dr-2".into(), label: Some("shop".into()) },
         UnknownEpoch { epoch: Epoch(7) },
         UnknownEpochBeforeUpgrade { epoch: Epoch(7) },
         DamagedEpoch { epoch: Epoch(u64::MAX) },
         OtherPrimaryIsLost,
         ActiveLostData,
         MoveIsStuck,
+        MoveIsStuckWithoutWayBack,
         TargetIsLost,
         BothAreLost,
         ActiveIsStandby,

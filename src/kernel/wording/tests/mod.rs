@@ -90,7 +90,7 @@ fn about_outages(about: About<'_>) -> String {
         Declared { by: "root" },
         StillOpen { known: "since 03:06 UTC: shop-db-east is down" },
         Worse { faults: probes, next },
-        StillDown { next },
+        StillDown { region, next },
         MayBeWorse { parts: probes, next },
         Replaced { reason: &Closure::NewFaults(probes) },
         Over,
@@ -204,6 +204,7 @@ fn about_services(cause: &AbortCause) -> String {
     let facts = [
         MovedByOthers { from, to, is_state_old: false, old_side: super::service::OldSide::KeepsWrites },
         Confirmed { region: to },
+        DownInConflict { text: "the database in the active region west is fenced and accepts no writes" },
         Conflict { text: "the database in east accepts writes, but the active region is west" },
         ConflictOver { region: to },
         RunsWithUnit { region: to },

@@ -21,13 +21,15 @@ use crate::decide::placement::service_state::{
     ACTIVE, Answer, Database, DatabaseId, FenceOwner, Outage, OutageStage, Region, RegionId, ServiceState, Succession,
     Traffic, UnitRegionId, Writes,
 };
-use crate::decide::placement::situation::{ServiceId, UnitMove};
+use crate::decide::placement::situation::{Phase, ServiceId, UnitMove};
 use crate::decide::policy::{plan_duration, time_to_decide};
 use crate::decide::regions::stored::{Direction, open_incident, placement};
 use crate::detect::replication::unseen;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{Now, Truth};
 
+/// Returns a member's state. It is read once in an evaluation, and again only after a change of the journal.
+///
 /// `directions` are the service's active directions. There is at least one.
 pub(super) fn observe_member(
     inputs: Inputs<'_>,
@@ -35,6 +37,21 @@ pub(super) fn observe_member(
     id: ServiceId,
     directions: &[Direction<'_>],
 ) -> (ServiceState, Reading) {
+    let (service, seq, decided) = (directions[0].service(), inputs.ledger.seq, &inputs.decider.decided);
+    let known = decided.borrow_mut().member(now.mono, seq, service);
+    let (member, mut reading) = known.unwrap_or_else(|| {
+        let read = read_member(inputs, now, directions);
+        decided.borrow_mut().insert_member(seq, service, read.clone());
+        read
+    });
+    if let Some(UnitMove { phase: Phase::Open(lead), .. }) = &mut reading.ongoing {
+        *lead = id;
+    }
+    (member, reading)
+}
+
+/// Reads a member as if it were the first of its unit.
+fn read_member(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>]) -> (ServiceState, Reading) {
     let (first, units) = (directions[0], inputs.decider.units());
     let (observed, service) = (Observed::new(inputs, now, first), first.service());
     let database = match observed.source() {
@@ -67,7 +84,7 @@ pub(super) fn observe_member(
     };
     let shown_by = |to: RegionId| {
         let is_moving = member.current_move().is_some_and(|current| current.to == to && !current.is_ending);
-        let phase = move_phase(inputs, now, directions[to.0 - 1], is_moving.then_some(id))?;
+        let phase = move_phase(inputs, now, directions[to.0 - 1], is_moving.then_some(ServiceId(0)))?;
         Some(UnitMove { phase, to: member.unit_regions[to.0] })
     };
     reading.ongoing = member.others().filter_map(shown_by).max();

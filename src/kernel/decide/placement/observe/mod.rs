@@ -1,9 +1,12 @@
-//! Builds the situation of a unit from the probes and the journal. Nothing else builds one, and what
-//! decides reads the probes only through this folder.
+//! Builds the situation of a unit from the probes and the journal. Nothing else builds one.
+//!
+//! The readers of a service's probes, `Observed` and `Names`, are private to this folder. What decides, acts and tells
+//! gets plain values: the `Assessment`, and the `Evidence` of a direction.
 
 pub(crate) mod circumstances;
 pub(crate) mod control;
 pub(crate) mod delays;
+pub(crate) mod evidence;
 pub(crate) mod fault;
 pub(crate) mod fences;
 pub(crate) mod held_up;
@@ -11,7 +14,8 @@ pub(crate) mod identity;
 pub(crate) mod local_failover;
 pub(crate) mod lost_primary;
 mod member;
-pub(crate) mod names;
+pub(crate) mod moved;
+mod names;
 pub(crate) mod parts;
 pub(crate) mod progress;
 mod region;
@@ -21,6 +25,8 @@ pub(crate) mod serving;
 pub(crate) mod shared_servers;
 pub(crate) mod standby;
 mod standing;
+pub(crate) mod track;
+pub(crate) mod trouble;
 pub(crate) mod worsening;
 pub(crate) mod writers;
 mod writes;

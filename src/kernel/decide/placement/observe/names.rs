@@ -17,7 +17,7 @@ const MAX_CACHE_AGE: Duration = Duration::from_secs(600);
 
 /// The observations of a service's names since it last moved.
 #[derive(Clone, Copy)]
-pub(crate) struct Names<'a> {
+pub(super) struct Names<'a> {
     inputs: Inputs<'a>,
     direction: Direction<'a>,
     now: Now,
@@ -63,7 +63,7 @@ impl<'a> Names<'a> {
     /// Of two masters, the one with the higher configuration epoch wins, and Sentinel erases the other within seconds.
     /// A sentinel that is cut off from the majority may have missed a failover, so it counts only for a server that
     /// this daemon has promoted.
-    pub(crate) fn announced_region(self) -> Option<&'a RegionName> {
+    pub(super) fn announced_region(self) -> Option<&'a RegionName> {
         let Self { inputs, now, direction, .. } = self;
         let is_managed = |pair: &ReplicationPair| {
             inputs.monitor.detector(&pair.standby).is_some_and(|server| server.has(Symptom::PromotionIsFinal))
@@ -120,7 +120,7 @@ impl<'a> Names<'a> {
     }
 
     /// Returns the health of a region's application. It is unknown without a health check.
-    pub(crate) fn application(self, region: &RegionName) -> Health {
+    pub(super) fn application(self, region: &RegionName) -> Health {
         let monitor = self.inputs.monitor;
         let probes = self.parts.applications.get(region).into_iter().flat_map(|application| &application.probes);
         let healths =
@@ -129,14 +129,14 @@ impl<'a> Names<'a> {
     }
 
     /// True if a region's application has passed its last check, although it may not count as up yet.
-    pub(crate) fn has_application_just_passed(self, region: &RegionName) -> bool {
+    pub(super) fn has_application_just_passed(self, region: &RegionName) -> bool {
         let probes = self.parts.applications.get(region).into_iter().flat_map(|application| &application.probes);
         probes.filter_map(|probe| self.inputs.monitor.detector(probe)).map(|probe| probe.last_up > probe.last_bad).min()
             == Some(true)
     }
 
     /// Returns a standby region whose application serves clients from the databases in the direction's `from`.
-    pub(crate) fn serving_standby(self) -> Option<&'a RegionName> {
+    pub(super) fn serving_standby(self) -> Option<&'a RegionName> {
         let active = &self.direction.pair.from;
         let standby = self.parts.names.iter().filter(|name| self.is_relayed(name)).find_map(|name| {
             name.probes.keys().find(|region| *region != active && self.read(name, region) == Traffic::Here)
@@ -145,14 +145,14 @@ impl<'a> Names<'a> {
     }
 
     /// True if standbys serve all clients so, and none needs the application in the direction's `from`.
-    pub(crate) fn is_drained(self) -> bool {
+    pub(super) fn is_drained(self) -> bool {
         let has_left =
             |name: &Name| self.is_relayed(name) && self.read(name, &self.direction.pair.from) == Traffic::Elsewhere;
         self.serving_standby().is_some() && self.parts.names.iter().all(|name| name.is_of_database || has_left(name))
     }
 
     /// True if the service has left the direction's `to` so recently that resolvers may still send clients there.
-    pub(crate) fn may_be_cached_at_target(self) -> bool {
+    pub(super) fn may_be_cached_at_target(self) -> bool {
         let Self { inputs, now, direction, .. } = self;
         last_move(inputs, direction).zip(self.moved_at()).is_some_and(|(run, at)| {
             let left = Direction::named(inputs.settings, inputs, &run.scenario);
@@ -168,12 +168,12 @@ impl<'a> Names<'a> {
     }
 
     /// True if a name sends no client to the direction's `from`.
-    pub(crate) fn has_any_left(self) -> bool {
+    pub(super) fn has_any_left(self) -> bool {
         self.parts.names.iter().any(|name| self.read(name, &self.direction.pair.from) == Traffic::Elsewhere)
     }
 
     /// True if the name of a database leads to the direction's `to`.
-    pub(crate) fn is_database_name_astray(self) -> bool {
+    pub(super) fn is_database_name_astray(self) -> bool {
         self.parts
             .names
             .iter()
@@ -181,7 +181,7 @@ impl<'a> Names<'a> {
     }
 
     /// Returns the probes that show a name at the direction's `to`, if the service has several.
-    pub(crate) fn astray(self) -> Vec<ProbeName> {
+    pub(super) fn astray(self) -> Vec<ProbeName> {
         let (names, to) = (&self.parts.names, &self.direction.pair.to);
         let astray = names.iter().filter(|name| names.len() > 1 && self.read(name, to) == Traffic::Here);
         astray.filter_map(|name| name.probes.get(to).cloned()).collect()
@@ -238,7 +238,7 @@ impl<'a> Names<'a> {
 
     /// True if a router has not answered for as many attempts as it takes a probe to fall. A probe that has never
     /// worked shows that only by its cause, because it may just lack a permission.
-    pub(crate) fn is_router_silent(self) -> bool {
+    pub(super) fn is_router_silent(self) -> bool {
         self.probes_in(&self.direction.pair.to).any(|probe| {
             let cause = probe.latest.as_ref().and_then(|latest| latest.cause.as_ref());
             probe.health() == Some(Health::Unknown)
@@ -249,7 +249,7 @@ impl<'a> Names<'a> {
     }
 
     /// Returns the time since which the API of a router that has worked gives no answer at all.
-    pub(crate) fn router_silent_since(self) -> Option<MonoTime> {
+    pub(super) fn router_silent_since(self) -> Option<MonoTime> {
         let is_silent = |probe: &&Detector| {
             probe.health() == Some(Health::Unknown) && has_fallen_silent(probe) && probe.is_api_silent()
         };
@@ -257,13 +257,13 @@ impl<'a> Names<'a> {
     }
 
     /// True if the probes for both regions have had no answer for as many attempts as it takes them to fall.
-    pub(crate) fn has_no_answer(self) -> bool {
+    pub(super) fn has_no_answer(self) -> bool {
         self.probes().next().is_some() && self.probes().all(|probe| probe.health() == Some(Health::Unknown))
     }
 
     /// Returns the target of a record that led to no region when it was last read. All its probes must have read the
     /// same, because they do not read at the same time.
-    pub(crate) fn undeclared_target(self) -> Option<&'a str> {
+    pub(super) fn undeclared_target(self) -> Option<&'a str> {
         self.parts.names.iter().find_map(|name| {
             let mut targets = self.parts.applications.keys().map(|region| {
                 let probe = self.probe(name, region).filter(|probe| probe.facts_at >= self.moved_at())?;
@@ -275,13 +275,13 @@ impl<'a> Names<'a> {
     }
 
     /// Returns the probes for all regions that have had no answer since the daemon started.
-    pub(crate) fn unanswered_probes(self) -> impl Iterator<Item = &'a Detector> {
+    pub(super) fn unanswered_probes(self) -> impl Iterator<Item = &'a Detector> {
         let probes = self.parts.applications.keys().flat_map(move |region| self.probes_in(region));
         probes.filter(|probe| probe.facts_at.is_none() && matches!(probe.health(), None | Some(Health::Unknown)))
     }
 
     /// True if a router has reported on `to` before, but did not at the last attempt.
-    pub(crate) fn is_routing_unavailable(self) -> bool {
+    pub(super) fn is_routing_unavailable(self) -> bool {
         self.probes_in(&self.direction.pair.to).any(has_fallen_silent)
     }
 }

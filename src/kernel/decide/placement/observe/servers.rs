@@ -42,7 +42,7 @@ pub(crate) struct Freshness {
 
 /// The observations of a direction's two regions since the service's last run.
 #[derive(Clone, Copy)]
-pub(crate) struct Observed<'a> {
+pub(super) struct Observed<'a> {
     inputs: Inputs<'a>,
     direction: Direction<'a>,
     now: Now,
@@ -50,19 +50,19 @@ pub(crate) struct Observed<'a> {
 }
 
 impl<'a> Observed<'a> {
-    pub(crate) fn new(inputs: Inputs<'a>, now: Now, direction: Direction<'a>) -> Self {
+    pub(super) fn new(inputs: Inputs<'a>, now: Now, direction: Direction<'a>) -> Self {
         let fenced = direction.pending(inputs.ledger).and_then(|_| last_run_end(inputs, now, &direction.fence_lane()));
         Self { inputs, direction, now, since: last_run_end(inputs, now, direction.service()).max(fenced) }
     }
 
     /// Returns the probes of the databases in `from`.
-    pub(crate) fn sources(self) -> impl Iterator<Item = &'a Detector> {
+    pub(super) fn sources(self) -> impl Iterator<Item = &'a Detector> {
         let probes = self.direction.scenario.replication.iter().filter_map(|pair| pair.primary.as_ref());
         probes.filter_map(move |probe| self.inputs.monitor.detector(probe))
     }
 
     /// Returns the probes of the databases in `to`.
-    pub(crate) fn targets(self) -> impl Iterator<Item = &'a Detector> {
+    pub(super) fn targets(self) -> impl Iterator<Item = &'a Detector> {
         self.direction.scenario.replication.iter().filter_map(move |pair| self.inputs.monitor.detector(&pair.standby))
     }
 
@@ -76,7 +76,7 @@ impl<'a> Observed<'a> {
         self.direction.pair.reprotect_when.is_some()
     }
 
-    pub(crate) fn names(self) -> Names<'a> {
+    pub(super) fn names(self) -> Names<'a> {
         Names::new(self.inputs, self.now, self.direction)
     }
 
@@ -90,44 +90,44 @@ impl<'a> Observed<'a> {
     }
 
     /// Returns the state of the active region. It is writable only if all of its databases are.
-    pub(crate) fn source(self) -> Database {
+    pub(super) fn source(self) -> Database {
         let others = self.states(self.sources()).filter(|state| *state != Database::Writable).min();
         others.or_else(|| self.sources().next().map(|_| Database::Writable)).unwrap_or(Database::Absent)
     }
 
     /// Returns the state of `to`. It is writable if any of its databases is.
-    pub(crate) fn target(self) -> Database {
+    pub(super) fn target(self) -> Database {
         self.states(self.targets()).min().unwrap_or(Database::Absent)
     }
 
-    pub(crate) fn is_target_all_writable(self) -> bool {
+    pub(super) fn is_target_all_writable(self) -> bool {
         self.targets().next().is_some() && self.states(self.targets()).all(|state| state == Database::Writable)
     }
 
     /// True if every database in `to` replicates from its counterpart in `from`.
-    pub(crate) fn target_replicates(self) -> bool {
+    pub(super) fn target_replicates(self) -> bool {
         let is_standby = |state| matches!(state, Database::Standby | Database::WritableStandby | Database::Unspecified);
         self.states(self.targets()).all(is_standby) && self.pairs().all(|(source, target)| streams_from(source, target))
     }
 
     /// True if `to` replicates from `from`, and takes no writes of its own.
-    pub(crate) fn target_follows(self) -> bool {
+    pub(super) fn target_follows(self) -> bool {
         self.target_replicates() && !self.target().takes_writes()
     }
 
     /// True if every database in `from` replicates from its counterpart in `to`.
-    pub(crate) fn source_follows(self) -> bool {
+    pub(super) fn source_follows(self) -> bool {
         matches!(self.source(), Database::Standby | Database::WritableStandby)
             && self.pairs().all(|(source, target)| streams_from(target, source))
     }
 
     /// True if a database in `from` has no data, and its counterpart in `to` has. That may be the last copy (S17).
-    pub(crate) fn is_source_emptied(self) -> bool {
+    pub(super) fn is_source_emptied(self) -> bool {
         self.pairs().any(|(source, target)| is_empty(source) && !is_empty(target))
     }
 
     /// True if a database has not been probed since the last run, although it will be soon.
-    pub(crate) fn awaits_results(self) -> bool {
+    pub(super) fn awaits_results(self) -> bool {
         let is_due = |detector: &Detector| {
             let is_recent = self.since.is_some_and(|since| self.now.mono < since + detector.settings.max_age.get());
             is_recent && detector.attempted_at() < self.since
@@ -135,85 +135,71 @@ impl<'a> Observed<'a> {
         self.sources().chain(self.targets()).any(is_due)
     }
 
-    /// True if the active region took writes when it was last probed, and its first result since the last run is on its way.
-    pub(crate) fn is_source_about_to_confirm(self) -> bool {
-        self.awaits_results() && Self { since: None, ..self }.source() == Database::Writable
-    }
-
-    /// The same, if it was fenced then.
-    pub(crate) fn is_fence_about_to_show(self) -> bool {
-        self.awaits_results() && Self { since: None, ..self }.source() == Database::Fenced
+    /// Returns the state of the active region when it was last probed, while its first result since the last run is on its
+    /// way.
+    pub(super) fn source_before_run(self) -> Option<Database> {
+        self.awaits_results().then(|| Self { since: None, ..self }.source())
     }
 
     /// Returns whether traffic has been seen to go to a region since the service last moved.
-    pub(crate) fn traffic(self, region: &RegionName) -> Traffic {
+    pub(super) fn traffic(self, region: &RegionName) -> Traffic {
         self.names().traffic(region)
     }
 
-    /// Returns the names of the traffic probes of both regions.
-    pub(crate) fn traffic_probe_names(self) -> impl Iterator<Item = ProbeName> {
-        self.names().probes().map(|probe| probe.settings.name.clone())
-    }
-
     /// True if a database in `from` has failed its latest attempts, although it may not count as down yet.
-    pub(crate) fn is_source_failing(self) -> bool {
+    pub(super) fn is_source_failing(self) -> bool {
         self.sources().any(|source| source.first_bad().is_some())
     }
 
     /// True if a database in `from` has last reported that it cannot store a commit.
-    pub(crate) fn is_source_full(self) -> bool {
+    pub(super) fn is_source_full(self) -> bool {
         self.sources().any(|source| source.has(Symptom::StorageFull))
     }
 
     /// True if every part whose failure is an outage of `from` has been tried, and none has ever been seen working.
-    pub(crate) fn has_source_never_answered(self) -> bool {
+    pub(super) fn has_source_never_answered(self) -> bool {
         let probes = self.direction.scenario.when.down_probes();
         let mut parts = probes.iter().filter_map(|probe| self.inputs.monitor.detector(probe)).chain(self.sources());
         parts.all(|part| part.attempted_at().is_some() && part.last_up.is_none())
     }
 
     /// True if a database in `from` did not report its state at the last attempt.
-    pub(crate) fn is_source_unanswered(self) -> bool {
+    pub(super) fn is_source_unanswered(self) -> bool {
         self.sources().any(|source| source.facts_at < source.attempted_at())
     }
 
-    /// True if every database in `from` has reported its state after this time.
-    pub(crate) fn has_source_reported_after(self, at: Option<MonoTime>) -> bool {
-        self.sources().all(|source| source.facts_at > at)
-    }
-
     /// True if a database in `to` was a primary at its last answer.
-    pub(crate) fn was_target_primary(self) -> bool {
+    pub(super) fn was_target_primary(self) -> bool {
         self.targets().any(|target| target.role() == Some(Role::Primary))
     }
 
     /// True if every database in `to` was a primary at its last answer.
-    pub(crate) fn were_all_targets_primaries(self) -> bool {
+    pub(super) fn were_all_targets_primaries(self) -> bool {
         self.targets().all(|target| target.role() == Some(Role::Primary))
     }
 
     /// True if every database in `to` has answered its last attempt, although it may not count as up yet.
-    pub(crate) fn is_target_responding(self) -> bool {
+    pub(super) fn is_target_responding(self) -> bool {
         self.targets().all(Detector::is_responding)
     }
 
     /// Returns the time of the last failed attempt on a database in `to`.
-    pub(crate) fn target_failed_at(self) -> Option<MonoTime> {
+    pub(super) fn target_failed_at(self) -> Option<MonoTime> {
         self.targets().filter_map(|target| target.last_bad).max()
     }
 
     /// Returns the time since which no database in `to` has changed its health.
-    pub(crate) fn target_steady_since(self) -> Option<MonoTime> {
+    pub(super) fn target_steady_since(self) -> Option<MonoTime> {
         self.targets().map(Detector::since).max()
     }
 
     /// Returns the highest epoch that a database in `to` holds.
-    pub(crate) fn target_epoch(self) -> Option<Epoch> {
+    pub(super) fn target_epoch(self) -> Option<Epoch> {
         self.targets().filter_map(Detector::epoch).max()
     }
 
     /// Returns what must be probed again before it is certain that `to` does not serve.
-    pub(crate) fn freshness(self, since: MonoTime) -> Freshness {
+    pub(super) fn freshness(self, since: MonoTime) -> Freshness {
         let Self { inputs, direction, .. } = self;
         let mut probes: Vec<&Detector> = self.sources().chain(self.targets()).collect();
         // Nothing is concluded from a server that is down, and its timeout would delay the fence.
@@ -233,12 +219,12 @@ impl<'a> Observed<'a> {
     }
 
     /// True if a database in `from` is down, or cannot be observed any more.
-    pub(crate) fn is_source_lost(self) -> bool {
+    pub(super) fn is_source_lost(self) -> bool {
         self.sources().any(|source| matches!(source.health(), Some(Health::Down | Health::Unknown)))
     }
 
     /// True if a database in `from` is down by its silence alone. One that refuses connections is not cut off.
-    pub(crate) fn may_source_be_cut_off(self) -> bool {
+    pub(super) fn may_source_be_cut_off(self) -> bool {
         self.sources().any(|source| {
             source.is_out_of_reach()
                 && matches!(source.latest_cause(), Some(CauseKind::Timeout | CauseKind::Unreachable))
@@ -246,7 +232,7 @@ impl<'a> Observed<'a> {
     }
 
     /// True if no probe gets a connection to the databases in `from`, or to their agents and providers.
-    pub(crate) fn is_source_out_of_reach(self) -> bool {
+    pub(super) fn is_source_out_of_reach(self) -> bool {
         let back = self.direction.reversed(self.inputs.settings, self.inputs);
         let managers = back.iter().flat_map(|back| &back.pair.reprotect_when).flat_map(Condition::subjects);
         let managers = managers.filter_map(|subject| self.inputs.monitor.detector(&subject.probe));

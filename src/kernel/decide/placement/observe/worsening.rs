@@ -75,7 +75,10 @@ pub(crate) fn track_working_parts(cx: &mut DecideContext<'_>, now: Now, directio
         }
         parts
     });
-    cx.decider.state_mut(first.index).working_parts = parts;
+    if cx.decider.state(first.index).working_parts != parts {
+        cx.decider.state_mut(first.index).working_parts = parts;
+        cx.decider.invalidate_member(first.service());
+    }
 }
 
 /// Returns those of the listed parts that are down now.

@@ -2,7 +2,7 @@
 
 use crate::decide::condition::is_dormant;
 use crate::decide::context::Inputs;
-use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::service_state::Traffic;
 use crate::decide::regions::stored::open_incident;
 use crate::decide::regions::stored::{Direction, active_directions};
@@ -111,15 +111,15 @@ pub(crate) fn refuse_last_fence(
     let Some(direction) = directions.find(|direction| direction.pair.fence.as_ref() == Some(plan)) else {
         return Ok(());
     };
-    let (observed, from, to) = (Observed::new(inputs, now, direction), &direction.pair.from, &direction.pair.to);
+    let (observed, from, to) = (evidence(inputs, now, direction), &direction.pair.from, &direction.pair.to);
     // A region that waits for its rejoin may be fenced at any moment.
     let is_pending = inputs.ledger.roles.get(service).is_some_and(|roles| roles.pending.contains_key(from));
-    let is_replaced = match observed.traffic(to) {
+    let is_replaced = match observed.target_traffic {
         // Just after a move, the probe may still show the traffic where it was.
-        Traffic::Elsewhere => !is_pending || observed.source().can_serve(),
+        Traffic::Elsewhere => !is_pending || observed.source.can_serve(),
         _ if is_pending => false,
-        Traffic::Here => observed.traffic(from) == Traffic::Here && observed.source().can_serve(),
-        Traffic::Unknown | Traffic::Unobserved => observed.source().can_serve(),
+        Traffic::Here => observed.source_traffic == Traffic::Here && observed.source.can_serve(),
+        Traffic::Unknown | Traffic::Unobserved => observed.source.can_serve(),
     };
     if is_replaced || is_caused(Harm::AdmitsEverything) {
         return Ok(());

@@ -5,10 +5,11 @@ use crate::decide::guards::admit::{Occasion, Request, admit};
 use crate::decide::placement::advice::{advise, cost_of, failover_command};
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::choices::Obstacle;
+use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::observe::fences::fencing_move;
 use crate::decide::placement::observe::parts::{has_target_restarted, processes_to_start};
 use crate::decide::placement::observe::progress::arrived_member;
-use crate::decide::placement::observe::servers::{Observed, missing_databases};
+use crate::decide::placement::observe::servers::missing_databases;
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::offers::is_stay_contested;
 use crate::decide::placement::service_state::{
@@ -89,7 +90,7 @@ pub(crate) fn reinstate(
         }
     }
     for &direction in &assessment.directions {
-        if Observed::new(cx.inputs(), now, direction).was_target_primary() {
+        if evidence(cx.inputs(), now, direction).was_target_primary {
             let mut sharing = direction.moving_along(cx.settings, cx.inputs());
             sharing.retain(|other| !cx.decider.units().shares_only_traffic(service, other.service()));
             for direction in sharing.into_iter().chain([direction]) {
@@ -131,7 +132,7 @@ fn choose_run(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Opti
     }
     let may_have_traffic = |id: &RegionId| match member[*id].traffic {
         Traffic::Here => member[ACTIVE].database != Database::Writable,
-        Traffic::Unobserved => Observed::new(inputs, now, assessment.direction(*id)).was_target_primary(),
+        Traffic::Unobserved => evidence(inputs, now, assessment.direction(*id)).was_target_primary,
         _ => false,
     };
     // The run fences one region, so a primary comes before a region that only has a record.

@@ -2,7 +2,7 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
-use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::observe::standby::{is_away, standby_fact, standby_state};
 use crate::decide::placement::service_state::Database;
 use crate::decide::regions::source::{DISCARD_PARAMETER, check_overwrite, check_source};
@@ -119,7 +119,7 @@ fn regions_in_need<'a>(
 /// True if a former primary in the direction's `to` has answered its last probe, which may not count as up yet.
 fn is_rising(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
     direction.pending(inputs.ledger).is_some_and(|pending| pending.is_stale)
-        && Observed::new(inputs, now, direction).is_target_responding()
+        && evidence(inputs, now, direction).is_target_responding
 }
 
 /// Returns the service's reprotect run if it waits for an operator, or for another region that has gone. The command
@@ -163,7 +163,7 @@ fn check_reprotect(
 /// Returns the region's state with new attempts, which start in mode `approve` too.
 fn authorized(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> PendingRegion {
     let pending = direction.pending(inputs.ledger).cloned().unwrap_or_default();
-    let is_primary = matches!(Observed::new(inputs, now, direction).target(), Database::Writable | Database::Fenced);
+    let is_primary = matches!(evidence(inputs, now, direction).target, Database::Writable | Database::Fenced);
     let is_stale = pending.is_stale || is_primary;
     let reason = if is_primary && pending.reason != PendingReason::WasActive {
         PendingReason::Abandoned

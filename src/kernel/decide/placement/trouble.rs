@@ -1,0 +1,437 @@
+//! The one rule that pages about a service with several regions: pages follow its state, and not events.
+//!
+//! A [`Trouble`] is all that people must know. A page goes out when that is worse than what they were last [`Told`], or
+//! needs another command, and has settled. It goes out again after each RTO while customers are down.
+//!
+//! For example, east is lost and west is 40 s behind. The page about the blocked failover offers west with that loss.
+//! North then returns with all the writes, and without a healthy application. Nothing has got worse and the failover is
+//! still blocked, but the first command is now the one for north. So people are paged, once that has lasted for 30 s.
+//!
+//! A request for approval, a blocked failover and a stopped step have pages of their own. Each counts as having told the
+//! trouble of its moment, so this rule does not repeat it.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::decide::placement::conflict::Conflict;
+use crate::model::{IncidentId, MonoTime, ProbeName, RegionName, RunId};
+
+/// The time that a difference must last before it counts, so that all probes have seen the change. An operator may
+/// also be in the middle of a move.
+pub(crate) const MIN_DURATION: Duration = Duration::from_secs(10);
+/// The same while a failover is blocked. A region that has just returned may soon need no person.
+const MIN_DURATION_IN_OUTAGE: Duration = Duration::from_secs(30);
+/// An RTO of seconds must not make a page of each.
+const MIN_REMINDER_INTERVAL: Duration = Duration::from_secs(60);
+
+/// What people must know about a service. It has no amounts, which keep changing.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Trouble {
+    pub(crate) incident: Option<IncidentId>,
+    /// The run that may end the outage.
+    pub(crate) attempt: Option<RunId>,
+    pub(crate) damage: Damage,
+    /// The parts that worked when people were told about the incident, and are down now.
+    pub(crate) new_faults: Vec<ProbeName>,
+    /// Those that cannot be observed now.
+    pub(crate) unobserved: Vec<ProbeName>,
+    pub(crate) hindrance: Option<Hindrance>,
+    pub(crate) delay: Option<Delay>,
+    /// The commands of a page, in their order.
+    pub(crate) ways_out: Vec<WayOut>,
+}
+
+/// Who is down, where the clients go, and what has failed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Damage {
+    /// Judged where the clients are, also during a move.
+    pub(crate) is_down: bool,
+    /// The regions to which the names lead. Empty during a move, which changes them.
+    pub(crate) clients: BTreeSet<RegionName>,
+    pub(crate) faults: BTreeSet<(RegionName, Fault)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Fault {
+    DatabaseIsDown,
+    ApplicationFails,
+    /// It is not the active region.
+    HasClients,
+    /// It is not the active region.
+    TakesWrites,
+}
+
+/// What leaves the service to a person.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Hindrance {
+    /// With the region that shows it.
+    Conflict(Conflict, RegionName),
+    StuckMove,
+    BlockedFailover,
+}
+
+/// How late a run is.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Delay {
+    pub(crate) run: RunId,
+    pub(crate) deadline: Deadline,
+    pub(crate) pace: Pace,
+}
+
+/// The end of a run's RTO.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Deadline {
+    /// A planned move and a reprotect have none.
+    None,
+    Ahead,
+    Passed,
+}
+
+/// How the slowest step of a run is getting on. The worst comes last.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Pace {
+    /// No step is being timed, or there is still time for the one that overruns.
+    Unknown,
+    WithinEstimate,
+    /// It overruns its estimate, and the RTO has no time for that.
+    Slow,
+    /// It has met only errors for a minute.
+    Failing,
+}
+
+/// A command of a page, without its amounts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum WayOut {
+    FailOver {
+        to: RegionName,
+        accepts_loss: bool,
+    },
+    Reprotect {
+        discard: bool,
+    },
+    RetryStep,
+    /// Take the service from another daemon.
+    TakeOver {
+        to: RegionName,
+    },
+    /// It is not known which database has the clients' writes.
+    LookFirst,
+    /// No command helps.
+    BringServerBack,
+}
+
+/// The reason for a page.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum News {
+    NewFault,
+    BlindSpot,
+    MissedRto,
+    SlowStep,
+    Worse,
+    OtherCommand,
+    StillDown,
+}
+
+impl Trouble {
+    pub(crate) fn conflict(&self) -> Option<(Conflict, &RegionName)> {
+        match &self.hindrance {
+            Some(Hindrance::Conflict(conflict, region)) => Some((*conflict, region)),
+            _ => None,
+        }
+    }
+
+    /// Returns the time for which a change must last before people hear of it.
+    pub(crate) fn settles_in(&self, news: Option<News>) -> Duration {
+        match (news, &self.hindrance) {
+            (Some(News::NewFault | News::BlindSpot | News::MissedRto | News::SlowStep | News::StillDown), _) => {
+                Duration::ZERO
+            }
+            (_, Some(Hindrance::Conflict(..))) => MIN_DURATION,
+            (_, Some(Hindrance::BlockedFailover)) => MIN_DURATION_IN_OUTAGE,
+            // A move counts as stuck only once that has lasted.
+            (_, Some(Hindrance::StuckMove) | None) => Duration::ZERO,
+        }
+    }
+}
+
+/// What the pages about a service have said.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Told {
+    trouble: Trouble,
+    /// True once a page about the incident has had commands.
+    has_advice: bool,
+    /// True if a maintenance window has kept the conflict from paging.
+    is_unheard: bool,
+    /// The time of the last page, or of the beginning of the outage if that is later.
+    quiet_since: Option<MonoTime>,
+    /// The time since which there has been something to tell.
+    pub(crate) differs_since: Option<MonoTime>,
+}
+
+impl Told {
+    /// The rule. `is_silenced` is true while a maintenance window keeps a conflict from paging.
+    pub(crate) fn news(&self, trouble: &Trouble, is_silenced: bool) -> Option<News> {
+        let told = &self.trouble;
+        let delays = trouble.delay.as_ref().zip(told.delay.as_ref());
+        if !trouble.new_faults.is_empty() {
+            Some(News::NewFault)
+        } else if !trouble.unobserved.is_empty() && told.unobserved.is_empty() {
+            Some(News::BlindSpot)
+        } else if delays.is_some_and(|(now, told)| (told.deadline, now.deadline) == (Deadline::Ahead, Deadline::Passed))
+        {
+            Some(News::MissedRto)
+        } else if delays.is_some_and(|(now, told)| now.pace > told.pace.max(Pace::WithinEstimate)) {
+            Some(News::SlowStep)
+        } else if !self.needs_person(trouble) {
+            // The daemon is at work, or has asked for approval.
+            None
+        } else if is_worse(trouble, told) || (self.is_unheard && !is_silenced) {
+            Some(News::Worse)
+        } else {
+            needs_other_command(trouble, told).then_some(News::OtherCommand)
+        }
+    }
+
+    /// The first page about a blocked failover is that of its guard.
+    fn needs_person(&self, trouble: &Trouble) -> bool {
+        trouble.hindrance.as_ref().is_some_and(|own| *own != Hindrance::BlockedFailover || self.has_advice)
+    }
+
+    /// Returns the time at which people are paged again without news. An answer of theirs counts like a page.
+    ///
+    /// A denial is often right when it is given: the daemon cannot reach a region that serves. If that region then fails,
+    /// no probe changes, and without a reminder nobody would ever be asked again.
+    pub(crate) fn reminder_at(&self, rto: Duration, answered_at: Option<MonoTime>) -> Option<MonoTime> {
+        let since = self.quiet_since?;
+        Some(since.max(answered_at.unwrap_or(since)) + rto.max(MIN_REMINDER_INTERVAL))
+    }
+
+    /// True if a conflict reads differently than when it was recorded, although that may be no news.
+    pub(crate) fn is_conflict_outdated(&self, trouble: &Trouble) -> bool {
+        let told = &self.trouble;
+        trouble.conflict().is_some()
+            && (trouble.hindrance != told.hindrance
+                || trouble.damage != told.damage
+                || (!trouble.ways_out.is_empty() && trouble.ways_out.first() != told.ways_out.first()))
+    }
+
+    pub(crate) fn knows_conflict(&self) -> bool {
+        self.trouble.conflict().is_some()
+    }
+
+    pub(crate) fn has_advice(&self) -> bool {
+        self.has_advice
+    }
+
+    /// Takes in the changes that need no page, and forgets what belongs to an earlier incident, run or conflict.
+    pub(crate) fn follow(&mut self, trouble: &Trouble, has_open_conflict: bool, now: MonoTime) {
+        let told = &mut self.trouble;
+        if told.incident != trouble.incident {
+            (told.incident, told.unobserved, self.has_advice) = (trouble.incident.clone(), Vec::new(), false);
+        }
+        if told.attempt != trouble.attempt {
+            told.attempt.clone_from(&trouble.attempt);
+            // If the outage outlasts a new attempt, the other ways out are news again.
+            if told.attempt.is_some() && told.conflict().is_none() {
+                told.ways_out.clear();
+            }
+        }
+        if !has_open_conflict {
+            (told.hindrance, self.is_unheard) = (None, false);
+        }
+        match (&mut told.delay, &trouble.delay) {
+            (Some(told), Some(delay)) if told.run == delay.run => {
+                // While the RTO lasts, its end will page. After that, only this reports a run that stalls anew.
+                if delay.pace == Pace::WithinEstimate && delay.deadline != Deadline::Ahead {
+                    told.pace = delay.pace;
+                }
+            }
+            // A deadline that had passed before this process saw the run is no news.
+            (told, Some(delay)) => *told = Some(Delay { pace: Pace::Unknown, ..delay.clone() }),
+            (_, None) => {}
+        }
+        self.quiet_since = trouble.damage.is_down.then(|| self.quiet_since.unwrap_or(now));
+    }
+
+    /// Notes a page about the outage or its run. Such a page says nothing about a conflict.
+    pub(crate) fn note_page(&mut self, trouble: &Trouble, has_advice: bool, now: MonoTime) {
+        self.quiet_since = self.quiet_since.map(|_| now);
+        if trouble.conflict().is_some() {
+            return;
+        }
+        self.trouble.damage.clone_from(&trouble.damage);
+        if has_advice {
+            self.has_advice = true;
+            self.trouble.ways_out.clone_from(&trouble.ways_out);
+        }
+    }
+
+    /// Notes a page of this rule about the outage or its run.
+    pub(crate) fn note_news(&mut self, trouble: &Trouble, news: News, now: MonoTime) {
+        self.note_page(trouble, true, now);
+        match news {
+            News::BlindSpot => self.trouble.unobserved.clone_from(&trouble.unobserved),
+            News::MissedRto | News::SlowStep => {
+                if let Some((told, delay)) = self.trouble.delay.as_mut().zip(trouble.delay.as_ref()) {
+                    (told.deadline, told.pace) = (delay.deadline, delay.pace.max(told.pace));
+                }
+            }
+            News::NewFault | News::Worse | News::OtherCommand | News::StillDown => {}
+        }
+    }
+
+    /// Notes the report of a conflict or a stuck move. `news` is `None` if it has paged nobody.
+    pub(crate) fn note_report(&mut self, trouble: &Trouble, news: Option<News>, is_silenced: bool, now: MonoTime) {
+        let told = &mut self.trouble;
+        (told.hindrance, told.damage) = (trouble.hindrance.clone(), trouble.damage.clone());
+        // A region may be unknown for a moment, and its command is no news when it is back.
+        if !trouble.ways_out.is_empty() || news.is_some() {
+            told.ways_out.clone_from(&trouble.ways_out);
+        }
+        if news.is_some() {
+            (self.is_unheard, self.quiet_since) = (is_silenced, self.quiet_since.map(|_| now));
+        }
+    }
+
+    /// Takes over a conflict that an earlier process has recorded. It is not known which command that page had. Only one
+    /// that leaves a working service where it is can be no news.
+    pub(crate) fn inherit_conflict(&mut self, trouble: &Trouble, active: &RegionName, is_silenced: bool) {
+        self.is_unheard = is_silenced;
+        let moves = matches!(trouble.ways_out.first(), Some(WayOut::FailOver { to, .. } | WayOut::TakeOver { to }) if to != active);
+        let told = &mut self.trouble;
+        (told.hindrance, told.damage) = (trouble.hindrance.clone(), trouble.damage.clone());
+        told.ways_out = if moves || trouble.damage.is_down { Vec::new() } else { trouble.ways_out.clone() };
+    }
+}
+
+fn is_worse(trouble: &Trouble, told: &Trouble) -> bool {
+    let (damage, earlier) = (&trouble.damage, &told.damage);
+    let has_new_conflict = match (trouble.conflict(), told.conflict()) {
+        (None, _) => false,
+        (Some(_), None) => true,
+        // While customers are served, one that is less urgent can wait for whoever has read the first page.
+        (Some(conflict), Some(earlier)) => conflict.0 < earlier.0 || (conflict != earlier && damage.is_down),
+    };
+    // Behind a partition, the clients may have been served where they were.
+    let have_clients_moved = !earlier.clients.is_empty() && !damage.clients.is_subset(&earlier.clients);
+    has_new_conflict
+        || (damage.is_down && (!earlier.is_down || have_clients_moved))
+        || !damage.faults.is_subset(&earlier.faults)
+}
+
+/// People run the first command. The only other one that they cannot do without is the one that discards a copy.
+fn needs_other_command(trouble: &Trouble, told: &Trouble) -> bool {
+    let discard = WayOut::Reprotect { discard: true };
+    let is_new = |first: &WayOut| *first != WayOut::RetryStep && told.ways_out.first() != Some(first);
+    trouble.ways_out.first().is_some_and(is_new)
+        || (trouble.ways_out.contains(&discard) && !told.ways_out.contains(&discard))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RTO: Duration = Duration::from_secs(300);
+
+    fn at(seconds: u64) -> MonoTime {
+        MonoTime::ZERO + Duration::from_secs(seconds)
+    }
+
+    fn fail_over(to: &str) -> WayOut {
+        WayOut::FailOver { to: to.into(), accepts_loss: false }
+    }
+
+    fn down(hindrance: Hindrance, ways_out: Vec<WayOut>) -> Trouble {
+        let damage = Damage { is_down: true, ..Damage::default() };
+        Trouble { damage, hindrance: Some(hindrance), ways_out, ..Trouble::default() }
+    }
+
+    fn conflict(conflict: Conflict) -> Trouble {
+        let hindrance = Some(Hindrance::Conflict(conflict, "west".into()));
+        Trouble { hindrance, ways_out: vec![WayOut::Reprotect { discard: false }], ..Trouble::default() }
+    }
+
+    fn after_page(trouble: &Trouble) -> Told {
+        let mut told = Told::default();
+        told.follow(trouble, false, at(0));
+        match trouble.conflict() {
+            Some(_) => told.note_report(trouble, Some(News::Worse), false, at(0)),
+            None => told.note_page(trouble, true, at(0)),
+        }
+        told
+    }
+
+    #[test]
+    fn a_blocked_failover_pages_again_only_for_another_command() {
+        let blocked = |ways_out| down(Hindrance::BlockedFailover, ways_out);
+        assert_eq!(Told::default().news(&blocked(vec![fail_over("west")]), false), None);
+        let told = after_page(&blocked(vec![fail_over("west")]));
+        assert_eq!(told.news(&blocked(vec![fail_over("west"), fail_over("north")]), false), None);
+        assert_eq!(told.news(&blocked(Vec::new()), false), None);
+        assert_eq!(told.news(&blocked(vec![fail_over("north")]), false), Some(News::OtherCommand));
+    }
+
+    #[test]
+    fn a_stuck_move_pages_when_it_is_worse_than_its_last_page() {
+        let mut stuck = down(Hindrance::StuckMove, vec![WayOut::RetryStep, fail_over("east")]);
+        assert_eq!(Told::default().news(&stuck, false), Some(News::Worse));
+        let told = after_page(&stuck);
+        assert_eq!(told.news(&stuck, false), None);
+        stuck.damage.faults.insert(("east".into(), Fault::DatabaseIsDown));
+        assert_eq!(told.news(&stuck, false), Some(News::Worse));
+    }
+
+    #[test]
+    fn a_less_urgent_conflict_is_recorded_without_a_page() {
+        let told = after_page(&conflict(Conflict::TwoWritable));
+        let milder = conflict(Conflict::TrafficUnknown);
+        assert_eq!((told.news(&milder, false), told.is_conflict_outdated(&milder)), (None, true));
+        assert_eq!(told.news(&conflict(Conflict::ActiveLostData), false), Some(News::Worse));
+    }
+
+    #[test]
+    fn a_conflict_that_a_window_has_silenced_pages_at_its_end() {
+        let (mut told, trouble) = (Told::default(), conflict(Conflict::TwoWritable));
+        told.note_report(&trouble, Some(News::Worse), true, at(0));
+        assert_eq!((told.news(&trouble, true), told.news(&trouble, false)), (None, Some(News::Worse)));
+    }
+
+    #[test]
+    fn a_late_run_pages_once_for_each_way_in_which_it_gets_worse() {
+        let mut told = Told::default();
+        let mut tell = |deadline, pace| {
+            let trouble = Trouble { delay: Some(Delay { run: "R-1".into(), deadline, pace }), ..Trouble::default() };
+            told.follow(&trouble, false, at(0));
+            told.news(&trouble, false).inspect(|news| told.note_news(&trouble, *news, at(0)))
+        };
+        assert_eq!(tell(Deadline::Ahead, Pace::WithinEstimate), None);
+        assert_eq!(tell(Deadline::Ahead, Pace::Slow), Some(News::SlowStep));
+        assert_eq!(tell(Deadline::Ahead, Pace::WithinEstimate), None);
+        assert_eq!(tell(Deadline::Ahead, Pace::Slow), None);
+        assert_eq!(tell(Deadline::Ahead, Pace::Failing), Some(News::SlowStep));
+        assert_eq!(tell(Deadline::Passed, Pace::Failing), Some(News::MissedRto));
+        assert_eq!(tell(Deadline::Passed, Pace::WithinEstimate), None);
+        assert_eq!(tell(Deadline::Passed, Pace::Slow), Some(News::SlowStep));
+    }
+
+    #[test]
+    fn people_are_reminded_an_rto_after_the_last_page_or_answer() {
+        let mut trouble = down(Hindrance::BlockedFailover, Vec::new());
+        let mut told = after_page(&trouble);
+        assert_eq!((told.reminder_at(RTO, None), told.reminder_at(RTO, Some(at(40)))), (Some(at(300)), Some(at(340))));
+        assert_eq!(told.reminder_at(Duration::from_secs(5), None), Some(at(60)));
+        trouble.damage.is_down = false;
+        told.follow(&trouble, false, at(50));
+        assert_eq!(told.reminder_at(RTO, None), None);
+    }
+}

@@ -1,0 +1,370 @@
+//! Sends the pages that the rule in `decide::placement::trouble` calls for.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::decide::context::{DecideContext, Inputs};
+use crate::decide::decision::{decide, next_step};
+use crate::decide::placement::action::Action;
+use crate::decide::placement::advice::conflict_report;
+use crate::decide::placement::conflict::{Conflict, breaks_silence};
+use crate::decide::placement::observe::evidence::evidence;
+use crate::decide::placement::observe::servers::awaits_any_result;
+use crate::decide::placement::observe::trouble::{is_being_set_right, observe_trouble, reportable_conflict, ways_out};
+use crate::decide::placement::observe::{Assessment, assess};
+use crate::decide::placement::record::probe_traffic;
+use crate::decide::placement::service_state::{ACTIVE, RegionId};
+use crate::decide::placement::trouble::{Hindrance, News, Pace, Told, Trouble};
+use crate::decide::placement::work::RequiredWork;
+use crate::decide::regions::stored::{Direction, open_incident, store_roles, wake_at};
+use crate::journal::state::incident::Incident;
+use crate::journal::state::run::RunLedger;
+use crate::model::{
+    Alert, AlertCause, AlertKey, Importance, MonoTime, Notice, NoticeKind, Now, PolicyDecision, ServiceName,
+    ServiceRoles,
+};
+use crate::notify::context::Emitter;
+use crate::notify::notices::{build_notice, build_run_notice};
+use crate::run::context::RunContext;
+use crate::run::overdue::{Timing, is_paged_by_placement, lateness_subject, timing};
+use crate::run::steps::delegate::Barriers;
+use crate::wording::{OutageFact, ServiceFact};
+
+/// The time for which a router may be silent while all regions answer.
+const ROUTER_PATIENCE: Duration = Duration::from_mins(5);
+/// Minimum time between two pages about a silent router.
+const ROUTER_PAGE_INTERVAL: Duration = Duration::from_mins(15);
+
+/// A run that the decision gives up has ended by then, unless it is suspended.
+const TIME_TO_END_RUN: Duration = Duration::from_secs(1);
+
+/// The key under which a standby that has clients is announced once.
+const SERVING_STANDBY: &str = "serving_standby";
+
+/// A trouble, with what its page is worded from.
+struct Case<'a> {
+    assessment: &'a Assessment<'a>,
+    trouble: Trouble,
+    conflict: Option<(Conflict, RegionId)>,
+    timing: Option<Timing>,
+}
+
+impl<'a> Case<'a> {
+    fn observe(cx: &RunContext<'_>, now: Now, assessment: &'a Assessment<'a>, work: &RequiredWork) -> Self {
+        let inputs = cx.inputs();
+        let run = inputs.ledger.active_run_of(assessment.service()).filter(|run| is_paged_by_placement(inputs, run));
+        let timing = run.and_then(|run| timing(cx, now, cx.runs.driver(&run.id)?));
+        let conflict = reportable_conflict(inputs, now, assessment, work);
+        let delay = timing.as_ref().map(|timing| timing.delay.clone());
+        Self { assessment, trouble: observe_trouble(inputs, now, assessment, conflict, delay), conflict, timing }
+    }
+
+    fn first(&self) -> Direction<'a> {
+        self.assessment.direction(ACTIVE)
+    }
+
+    /// True if a maintenance window keeps its conflict from paging.
+    fn is_silenced(&self, inputs: Inputs<'_>) -> bool {
+        inputs.notifier.maintenance.is_silenced(&self.first().scenario.name)
+            && !self.conflict.is_some_and(|conflict| breaks_silence(&self.assessment.member, conflict))
+    }
+
+    /// Returns what people were told. The caller puts it back.
+    fn take_told(&self, cx: &mut RunContext<'_>, now: Now) -> Told {
+        let service = self.assessment.service();
+        let mut told = cx.decider.told.remove(service).unwrap_or_default();
+        told.follow(&self.trouble, open_conflict(cx.inputs(), service).is_some(), now.mono);
+        told
+    }
+
+    /// Returns its trouble with the commands that a page has now, also if the service needs no person.
+    fn with_ways_out(&self, inputs: Inputs<'_>, now: Now) -> Trouble {
+        Trouble { ways_out: ways_out(inputs, now, self.assessment, self.conflict), ..self.trouble.clone() }
+    }
+}
+
+pub(super) fn tell(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, work: &RequiredWork) {
+    let (service, member) = (assessment.service(), &assessment.member);
+    if work.action == Action::Stay && !is_being_set_right(cx.inputs(), assessment) {
+        resolve_conflict(&mut cx.decide_context(), now, assessment);
+    }
+    page_silent_router(&mut cx.decide_context(), now, assessment);
+    announce_serving_standby(&mut cx.decide_context(), now, assessment.direction(ACTIVE));
+    let is_at_rest = work.action == Action::Stay
+        && member.run.is_none()
+        && open_incident(cx.inputs(), &assessment.directions).is_none();
+    if is_at_rest {
+        cx.decider.told.remove(service);
+        return;
+    }
+    let case = Case::observe(cx, now, assessment, work);
+    let mut told = case.take_told(cx, now);
+    apply_rule(cx, now, &case, &mut told, work.action);
+    cx.decider.told.insert(service.clone(), told);
+}
+
+fn apply_rule(cx: &mut RunContext<'_>, now: Now, case: &Case<'_>, told: &mut Told, action: Action) {
+    let trouble = &case.trouble;
+    inherit_blocked_failover(cx.inputs(), now, case, told);
+    let news = told.news(trouble, case.is_silenced(cx.inputs()));
+    // The new incident of a refusal that has lapsed pages by itself.
+    let is_still_down = news.is_none() && action != Action::AskAgain && is_reminder_due(cx, now, case, told);
+    let news = news.or(is_still_down.then_some(News::StillDown));
+    if news.is_none() && !told.is_conflict_outdated(trouble) {
+        told.differs_since = None;
+        return;
+    }
+    let duration = match action {
+        // The end of the run has a page of its own.
+        Action::EndRun(_) => trouble.settles_in(news).max(TIME_TO_END_RUN),
+        _ => trouble.settles_in(news),
+    };
+    if !has_settled(&mut cx.decide_context(), now, case, told, duration) {
+        return;
+    }
+    let is_about_state = match news {
+        None | Some(News::Worse | News::OtherCommand) => true,
+        // The page about a run also names its step, and the commands for that.
+        Some(News::StillDown) => trouble.conflict().is_some() || case.timing.is_none(),
+        Some(News::NewFault | News::BlindSpot | News::MissedRto | News::SlowStep) => false,
+    };
+    match (news, case.conflict.filter(|_| is_about_state)) {
+        (_, Some(conflict)) => report_conflict(&mut cx.decide_context(), now, case, told, conflict, news),
+        (Some(news), None) => {
+            page(cx, now, case, news);
+            told.note_news(&case.with_ways_out(cx.inputs(), now), news, now.mono);
+            // There may be further news.
+            wake_at(&mut cx.decide_context(), case.first(), now.mono + Duration::from_millis(1));
+        }
+        (None, None) => {}
+    }
+}
+
+/// The page of a guard may be that of an earlier process.
+fn inherit_blocked_failover(inputs: Inputs<'_>, now: Now, case: &Case<'_>, told: &mut Told) {
+    let decision = open_incident(inputs, &case.assessment.directions).and_then(|(_, own)| own.policy_decision.as_ref());
+    if !told.has_advice()
+        && case.trouble.hindrance == Some(Hindrance::BlockedFailover)
+        && matches!(decision, Some(PolicyDecision::Hold(hold)) if hold.pages())
+    {
+        told.note_page(&case.trouble, true, now.mono);
+    }
+}
+
+fn is_reminder_due(cx: &mut RunContext<'_>, now: Now, case: &Case<'_>, told: &Told) -> bool {
+    let inputs = cx.inputs();
+    let incident = open_incident(inputs, &case.assessment.directions).map(|(_, incident)| incident);
+    let run = inputs.ledger.active_run_of(case.assessment.service());
+    // A planned move within its estimate does not page at all.
+    let is_late = case
+        .timing
+        .as_ref()
+        .is_some_and(|timing| timing.delay.pace >= Pace::Slow || run.is_some_and(RunLedger::is_parked));
+    if incident.is_none() && case.conflict.is_none() && !is_late {
+        return false;
+    }
+    let refused_at = incident.and_then(|incident| {
+        let denied_at = incident.answered.as_ref().filter(|answer| !answer.approved).map(|answer| answer.at);
+        denied_at.max(inputs.ledger.newest_run_of(incident).and_then(|run| run.ended).map(|(_, at)| at))
+    });
+    let rto = case.first().scenario.rto.get();
+    let Some(due) = told.reminder_at(rto, refused_at.map(|at| now.mono_of(at).min(now.mono))) else { return false };
+    has_come(&mut cx.decide_context(), now, case.first(), due)
+}
+
+/// Asks for an evaluation at that time otherwise.
+fn has_come(cx: &mut DecideContext<'_>, now: Now, direction: Direction<'_>, due: MonoTime) -> bool {
+    if now.mono < due {
+        wake_at(cx, direction, due);
+    }
+    now.mono >= due
+}
+
+fn has_settled(cx: &mut DecideContext<'_>, now: Now, case: &Case<'_>, told: &mut Told, duration: Duration) -> bool {
+    let assessment = case.assessment;
+    if told.differs_since.is_none() && case.trouble.conflict().is_some() {
+        probe_traffic(cx, now, assessment);
+    }
+    let mut due = *told.differs_since.get_or_insert(now.mono) + duration;
+    if let Some((Conflict::TwoWritable, region)) = case.conflict {
+        // A primary that has only just returned has yet to show whether it serves.
+        let failed_at = evidence(cx.inputs(), now, assessment.direction(region)).target_failed_at;
+        due = failed_at.map_or(due, |at| due.max(at.min(due) + duration));
+    }
+    // Just after a run, the other regions are unknown, and the page would offer only to stay.
+    let lacks_choices = case.conflict.is_some() && awaits_any_result(cx.inputs(), now, assessment.service());
+    let has_settled = has_come(cx, now, case.first(), due) && !lacks_choices;
+    if has_settled {
+        told.differs_since = None;
+    }
+    has_settled
+}
+
+/// Pages about the outage or its run.
+fn page(cx: &mut RunContext<'_>, now: Now, case: &Case<'_>, news: News) {
+    let (inputs, trouble) = (cx.inputs(), &case.trouble);
+    let incident = open_incident(inputs, &case.assessment.directions);
+    let notice = match (news, &case.timing) {
+        (News::MissedRto | News::SlowStep, Some(timing)) => late_page(cx, now, timing, news),
+        (News::StillDown, Some(timing)) => late_page(cx, now, timing, news).map(|notice| match incident {
+            Some((_, incident)) => with_own_alert(Notice { kind: NoticeKind::Holding, ..notice }, now, incident),
+            None => notice,
+        }),
+        _ => incident.and_then(|(owner, incident)| {
+            let (scenario, region) = (owner.scenario, &owner.pair.from);
+            let (decision, _) = decide(inputs, now, owner.index, scenario, incident);
+            if decision == PolicyDecision::Act {
+                // The start of the run pages.
+                return None;
+            }
+            let next = &next_step(inputs, now, scenario, &incident.id, &decision);
+            let fact = match news {
+                News::NewFault => OutageFact::Worse { faults: &trouble.new_faults, next },
+                News::BlindSpot => OutageFact::MayBeWorse { parts: &trouble.unobserved, next },
+                _ => OutageFact::StillDown { region, next },
+            };
+            let (kind, subject) = (NoticeKind::Holding, fact.of(scenario));
+            let notice = build_notice(inputs.for_notices(), now, kind, Importance::Page, Some(incident), subject);
+            Some(with_own_alert(notice, now, incident))
+        }),
+    };
+    if let Some(notice) = notice {
+        cx.effects.notify(notice);
+    }
+    if let Some(parts) = &mut cx.decider.state_mut(case.first().index).working_parts {
+        parts.retain(|probe| !trouble.new_faults.contains(probe));
+        cx.decider.invalidate_member(case.assessment.service());
+    }
+}
+
+fn late_page(cx: &RunContext<'_>, now: Now, timing: &Timing, news: News) -> Option<Notice> {
+    let (inputs, run) = (cx.inputs(), &timing.delay.run);
+    let barriers = Barriers::new(inputs, now, cx.runs.drivers());
+    let subject = lateness_subject(inputs, now, cx.runs.driver(run)?, &barriers, timing, news == News::MissedRto);
+    Some(build_run_notice(inputs.for_notices(), now, NoticeKind::RunOverdue, Importance::Page, run, subject))
+}
+
+/// Adding to an acknowledged alert would page nobody. The services of a regional event share such a page.
+fn with_own_alert(notice: Notice, now: Now, incident: &Incident) -> Notice {
+    let key = AlertKey::new(AlertCause::Event, format_args!("{}/worse/{}", incident.event_id(), now.wall.0));
+    notice.with_alert(Alert::firing(key))
+}
+
+/// Returns the text of the conflict whose alert is open.
+fn open_conflict<'a>(inputs: Inputs<'a>, service: &ServiceName) -> Option<&'a String> {
+    inputs.ledger.roles.get(service)?.conflict.as_ref()
+}
+
+/// Records a conflict or a stuck move, and pages if there is news.
+fn report_conflict(
+    cx: &mut DecideContext<'_>,
+    now: Now,
+    case: &Case<'_>,
+    told: &mut Told,
+    conflict: (Conflict, RegionId),
+    mut news: Option<News>,
+) {
+    let (inputs, service, trouble) = (cx.inputs(), case.assessment.service(), &case.trouble);
+    let (recorded, is_silenced) = (open_conflict(inputs, service), case.is_silenced(inputs));
+    if recorded.is_some() && trouble.conflict().is_some() && !told.knows_conflict() && news != Some(News::StillDown) {
+        told.inherit_conflict(trouble, case.assessment.name(ACTIVE), is_silenced);
+        news = told.news(trouble, is_silenced);
+    }
+    let text = conflict_report(inputs, now, case.assessment, conflict).to_string();
+    let is_repeat = recorded == Some(&text) && matches!(news, None | Some(News::OtherCommand));
+    if !is_repeat {
+        let fact = match trouble.damage.is_down {
+            true => ServiceFact::DownInConflict { text: &text },
+            false => ServiceFact::Conflict { text: &text },
+        };
+        let subject = fact.of(service.as_str());
+        let roles = ServiceRoles { conflict: Some(text), ..case.first().roles(inputs.ledger) };
+        if !store_roles(cx, now, service, roles) {
+            return;
+        }
+        let kind = if conflict.0 == Conflict::TwoWritable { NoticeKind::TwoPrimaries } else { NoticeKind::Protection };
+        let importance = if news.is_some() && !is_silenced { Importance::Page } else { Importance::Info };
+        let notice = cx.notice(now, kind, importance, None, subject);
+        notify_of_conflict(cx, case.first(), notice, Alert::firing);
+    }
+    told.note_report(trouble, news, is_silenced, now.mono);
+}
+
+fn resolve_conflict(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>) {
+    let (first, service) = (assessment.direction(ACTIVE), assessment.service());
+    if open_conflict(cx.inputs(), service).is_some()
+        && store_roles(cx, now, service, ServiceRoles { conflict: None, ..first.roles(cx.journal.ledger()) })
+    {
+        let subject = ServiceFact::ConflictOver { region: assessment.name(ACTIVE) }.of(service.as_str());
+        let notice = cx.notice(now, NoticeKind::Protection, Importance::Info, None, subject);
+        notify_of_conflict(cx, first, notice, Alert::resolved);
+    }
+}
+
+fn notify_of_conflict(cx: &mut DecideContext<'_>, first: Direction<'_>, notice: Notice, alert: fn(AlertKey) -> Alert) {
+    let notice = notice.about_scenario(&first.scenario.name, &first.scenario.severity);
+    cx.effects.notify(notice.with_alert(alert(AlertKey::new(AlertCause::Conflict, first.service()))));
+}
+
+/// Counts the pages that guards, requests and runs have sent in this evaluation as having told the trouble.
+pub(crate) fn note_other_pages(cx: &mut RunContext<'_>, now: Now) {
+    let mut paged = BTreeMap::<&ServiceName, bool>::new();
+    for notice in cx.effects.notices().filter(|notice| notice.importance == Importance::Page) {
+        let has_advice = match notice.kind {
+            NoticeKind::IncidentOpened | NoticeKind::RunStarted | NoticeKind::WouldAct => false,
+            NoticeKind::Holding
+            | NoticeKind::ApprovalAsked
+            | NoticeKind::TaskOpen
+            | NoticeKind::RunParked
+            | NoticeKind::RunEnded => true,
+            _ => continue,
+        };
+        let scenario = notice.scenario.as_ref().and_then(|name| Direction::named(cx.settings, cx.inputs(), name));
+        if let Some(direction) = scenario {
+            *paged.entry(direction.service()).or_default() |= has_advice;
+        }
+    }
+    for (service, has_advice) in paged {
+        let Some(assessment) = assess(cx.settings, cx.inputs(), now, service) else { continue };
+        let case = Case::observe(cx, now, &assessment, &assessment.required_work());
+        let mut told = case.take_told(cx, now);
+        let trouble = if has_advice { case.with_ways_out(cx.inputs(), now) } else { case.trouble };
+        told.note_page(&trouble, has_advice, now.mono);
+        cx.decider.told.insert(service.clone(), told);
+    }
+}
+
+/// Pages if a router stays silent outside an outage and a move, which have pages of their own.
+///
+/// Nothing else would show that a record was set back to a region that is lost, while the active one looks healthy. So
+/// with such a region it pages at once. Otherwise a router may well be away for a few minutes.
+fn page_silent_router(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>) {
+    let (first, member) = (assessment.direction(ACTIVE), &assessment.member);
+    let Some(since) = evidence(cx.inputs(), now, first).router_silent_since else { return };
+    let has_paged =
+        cx.notifier.silent_router_paged_at.is_some_and(|at| at >= since || now.mono < at + ROUTER_PAGE_INTERVAL);
+    if has_paged || member.outage.is_some() || member.current_move().is_some() || member.is_in_window {
+        return;
+    }
+    let has_lost_region = member.others().any(|id| member[id].awaits_rejoin && !member[id].database.answers());
+    let due = if has_lost_region { since } else { since + ROUTER_PATIENCE };
+    if now.mono < due {
+        return wake_at(cx, first, due);
+    }
+    cx.notifier.silent_router_paged_at = Some(now.mono);
+    first.notify(cx, now, Importance::Page, ServiceFact::RouterIsSilent.of(first.service().as_str()));
+}
+
+fn announce_serving_standby(cx: &mut DecideContext<'_>, now: Now, first: Direction<'_>) {
+    let standby = evidence(cx.inputs(), now, first).serving_standby;
+    let announced = &mut cx.notifier.scenario_mut(first.index).reasons;
+    let Some(region) = standby else {
+        announced.remove(SERVING_STANDBY);
+        return;
+    };
+    if announced.insert(Cow::Borrowed(SERVING_STANDBY)) {
+        let fact = ServiceFact::StandbyServes { region: &region, active: &first.pair.from };
+        first.notify(cx, now, Importance::Info, fact.of(first.service().as_str()));
+    }
+}
