@@ -386,6 +386,7 @@ fn needs_operator(
             !inputs.ledger.runs_of(id).any(|run| run.counts() && run.ended.is_some())
         }
         _ if awaits_any_result(inputs, now, &scenario.service) => false,
+        Hold::LagUnknown { .. } | Hold::LagAboveRpo { .. } if is_rejoined_in_time(inputs, now, scenario) => false,
         // The page offers the choices of that service first.
         Hold::ServiceStuck { service, .. } if awaits_any_result(inputs, now, service) => false,
         _ => {
@@ -396,6 +397,22 @@ fn needs_operator(
             inputs.decider.state(index).met_since.is_none_or(|since| since + warm_up <= now.mono)
         }
     }
+}
+
+/// True while another service of the unit makes the target a standby, and the RTO has time for that. A page would ask for
+/// the same reprotect, or for a loss that is about to be avoidable.
+fn is_rejoined_in_time(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> bool {
+    Direction::named(inputs.settings, inputs, &scenario.name).is_some_and(|direction| {
+        let needs_run = |own: Direction<'_>| own.pending(inputs.ledger).is_some_and(|pending| pending.needs_run);
+        let rejoins = |other: Direction<'_>| match other.active_run(inputs.ledger) {
+            Some(run) => run.is_reprotect() && !run.is_failing(),
+            // This service's own reprotect follows as soon as its probe shows that.
+            None => !needs_run(other) && needs_run(direction),
+        };
+        let mut others = direction.moving_along(inputs.settings, inputs).into_iter();
+        others.any(|other| rejoins(other) && inputs.decider.units().covers(other.service(), &scenario.service))
+            && time_for_rejoin(inputs, now, direction).is_some_and(|left| !left.is_zero())
+    })
 }
 
 /// Marks the decisions that the previous process recorded as notified. Their notices are in the outbox.

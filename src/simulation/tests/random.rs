@@ -74,7 +74,11 @@ fn right_histories_pass() {
         let result = run(&test, &model, read_command);
         if !result.passed {
             let unmet: Vec<_> = result.checks.iter().filter(|check| !check.met).collect();
-            println!("== {}\n{}{unmet:?}\n", test.name, timeline(&script_of(&test).play(&model, read_command)));
+            let mut history = script_of(&test).play(&model, read_command);
+            if !history.is_over() {
+                history.run_until(test.length);
+            }
+            println!("== {}\n{}{unmet:?}\n", test.name, timeline(&history));
             failing.push(test.name);
         }
     }

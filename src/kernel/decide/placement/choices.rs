@@ -136,17 +136,21 @@ impl Choices {
             .elsewhere
             .and_then(|unit_region| member.region_at(unit_region))
             .is_some_and(|other| member.clients(other) == Clients::AtOther);
-        // Another service on this database has already switched its traffic, and such a move always finishes. It would
-        // cancel our return, so we cannot stay.
-        let has_other_routed = member.current_move().is_some_and(|own| own.progress != MoveProgress::Advancing)
-            && situation.members.iter().any(|other| {
-                other.router == Router::Works
-                    && other.current_move().is_some_and(|current| {
-                        (current.stage, current.progress) == (MoveStage::Routed, MoveProgress::Advancing)
-                            && !current.is_ending
-                    })
-                    && other.databases.iter().any(|shared| member.databases.contains(shared))
-            });
+        let others = situation.ids().filter(|other| *other != id).map(|other| situation.member(other));
+        let routed: Vec<&ServiceState> = match member.current_move() {
+            Some(_) => others.filter(|other| has_sent_clients(other, member)).collect(),
+            None => Vec::new(),
+        };
+        // Another service on this database has already switched its traffic, and such a move always finishes. Only an
+        // operator's order to stay takes the whole unit back. That is of no use to a service that has left because it
+        // failed there, and the daemon does not order it for a run that is in trouble.
+        let is_bound = |region: RegionId| {
+            member.current_move().is_some_and(|own| {
+                let may_stay =
+                    |other: &&ServiceState| own.progress == MoveProgress::Advancing && other.outage.is_none();
+                own.to != region && !routed.is_empty() && !(region == ACTIVE && routed.iter().all(may_stay))
+            })
+        };
         let has_unit_left = has_name_left
             || situation
                 .ongoing
@@ -154,9 +158,7 @@ impl Choices {
         let choice = |candidate: &Candidate| {
             let own = own_choice(member, member.region_at(candidate.unit_region)?);
             let taken_down = candidate.taken_down.iter().copied().find(|other| *other != TakenDown::Service(id));
-            let leaves_routed =
-                has_other_routed && member.current_move().is_some_and(|current| current.to != own.region);
-            let splits_unit = taken_down.is_some() || leaves_routed || (own.region == ACTIVE && has_unit_left);
+            let splits_unit = taken_down.is_some() || is_bound(own.region) || (own.region == ACTIVE && has_unit_left);
             let obstacle = match own.obstacle {
                 None | Some(Obstacle::Application | Obstacle::PartMissing) if splits_unit => {
                     Some(Obstacle::OtherService)
@@ -170,6 +172,15 @@ impl Choices {
         choices.sort_by_key(|choice| choice.hindrance());
         choices
     }
+}
+
+/// True if `other` shares a database with `member`, and its move goes on after the router has accepted the change.
+fn has_sent_clients(other: &ServiceState, member: &ServiceState) -> bool {
+    other.router == Router::Works
+        && other.current_move().is_some_and(|current| {
+            (current.stage, current.progress) == (MoveStage::Routed, MoveProgress::Advancing) && !current.is_ending
+        })
+        && other.databases.iter().any(|shared| member.databases.contains(shared))
 }
 
 fn candidate(situation: &Situation, working: &[bool], rank: usize) -> Option<Candidate> {

@@ -5,7 +5,7 @@
 
 use crate::decide::placement::adoption::adopted_region;
 use crate::decide::placement::choices::{Choice, Choices, needs_router, own_choice};
-use crate::decide::placement::ending::{Ending, ending, may_replace};
+use crate::decide::placement::ending::{Ending, ending, ending_of_follower, may_replace};
 use crate::decide::placement::service_state::{
     ACTIVE, Machines, Move, MoveKind, MoveProgress, MoveStage, RegionId, Router, ServiceState, UnitRegionId, Writes,
 };
@@ -156,7 +156,13 @@ fn review(situation: &Situation, choices: &Choices) -> Option<(ServiceId, Ending
         false if is_written_to => None,
         false => lead.region_at(way_out_of_other(situation, choices, id)?),
     };
-    Some((id, own.or_else(|| for_others().map(Ending::BetterChoice))?))
+    let of_follower = |other: ServiceId| {
+        let member = situation.member(other);
+        let has_own_database = member.databases.iter().any(|own| !lead.databases.contains(own));
+        Some((other, ending_of_follower(member, member.current_move().filter(|_| has_own_database)?)?))
+    };
+    let of_lead = own.or_else(|| for_others().map(Ending::BetterChoice));
+    of_lead.map(|ending| (id, ending)).or_else(|| situation.ids().find_map(of_follower))
 }
 
 /// Returns a region in which every member could serve, if the run of one that does not lead is in lasting trouble.

@@ -56,6 +56,18 @@ pub(super) fn ending(member: &ServiceState, current: Move, alternatives: &[Choic
     }
 }
 
+/// Returns the reason to end the run of a member that only goes along: the database that it leaves has failed. The lead's
+/// run shows nothing of that if the two do not share it.
+pub(super) fn ending_of_follower(member: &ServiceState, current: Move) -> Option<Ending> {
+    if current.is_ending || have_clients_been_sent(current) {
+        None
+    } else if has_outage_preceded_switchover(member, current) {
+        Some(Ending::ActiveIsDown)
+    } else {
+        has_switchover_lost_source(member, current).then_some(Ending::SourceIsLost)
+    }
+}
+
 /// True once the traffic provider has accepted the change. The clients will then arrive at the target whatever the daemon
 /// does, so the move always finishes.
 fn have_clients_been_sent(current: Move) -> bool {

@@ -32,6 +32,8 @@ pub(crate) struct Circumstances {
     pub(crate) is_active_full: bool,
     /// True if the active region would not work even without this daemon's fence.
     pub(crate) is_active_likely_to_fail: bool,
+    /// True if the active database is silent behind a fence that does not hide it. It may only be restarting.
+    pub(crate) is_active_silent: bool,
     /// True if the target of the move has lost the effect of a step that has ended.
     pub(crate) has_target_restarted: bool,
 }
@@ -130,7 +132,8 @@ fn is_advisable(member: &ServiceState, circumstances: Circumstances, choice: Cho
         && member[choice.region].succession != Succession::Current
         && !member.has_clients(choice.region)
         && (choice.obstacle, choice.loss) == (Some(Obstacle::Application), Writes::Unknown);
-    choice.is_offered() && !is_left_to_run && is_harmless && !is_gamble
+    let has_no_database = choice.region == ACTIVE && circumstances.is_active_silent;
+    choice.is_offered() && !is_left_to_run && is_harmless && !is_gamble && !has_no_database
 }
 
 /// Judges a choice while the active database has lost data that another region still has.

@@ -312,8 +312,14 @@ pub(crate) fn abort_together(cx: &mut RunContext<'_>, now: Now, id: &RunId) -> b
         && cx.decider.units().shares_only_traffic(&lead.service, &run.service)
         && !run.promotions().all(|step| run.is_done(step));
     let is_reversible = lead.is_switchover() && lead.ended.is_none() && (!has_promoted || would_strand);
-    let is_taken_back = !run.is_recovered()
-        && cx.journal.ledger().active_run_of(&lead.service).is_some_and(RunLedger::is_reinstatement);
+    // The database leaves again with the lead's service, so the clients of this one would arrive at a former primary.
+    let leaves_target = |next: &RunLedger| {
+        let shares_database = !cx.decider.units().shares_only_traffic(&lead.service, &run.service);
+        next.is_reinstatement()
+            || (shares_database && next.purpose.is_manual() && next.moves() && next.scenario != lead.scenario)
+    };
+    let is_taken_back =
+        !run.is_recovered() && cx.journal.ledger().active_run_of(&lead.service).is_some_and(leaves_target);
     let (aborted, affected) = match (&lead.abort, &run.abort) {
         (Some(_), None) if !run.has_routed() || is_taken_back || run.is_reinstatement() => (lead, run),
         (None, Some(_)) if is_reversible => (run, lead),

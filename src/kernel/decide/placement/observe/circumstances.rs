@@ -3,13 +3,15 @@
 use crate::decide::context::Inputs;
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::fences::{fencing_move, only_makes_read_only};
+use crate::decide::placement::observe::held_up::{is_held_up, open_steps};
 use crate::decide::placement::observe::parts::has_target_restarted;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::serving::serving;
 use crate::decide::placement::offers::Circumstances;
 use crate::decide::placement::service_state::{ACTIVE, Data, Database, RegionId, Replication};
 use crate::decide::regions::source::check_source;
-use crate::model::Now;
+use crate::model::{EffectKind, Now, Step};
+use crate::plan::moves::effect;
 
 pub(crate) fn circumstances(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Circumstances {
     Circumstances {
@@ -18,6 +20,8 @@ pub(crate) fn circumstances(inputs: Inputs<'_>, now: Now, assessment: &Assessmen
         is_copy_being_overwritten: is_fuller_copy_being_overwritten(inputs, assessment),
         is_active_full: Observed::new(inputs, now, assessment.direction(ACTIVE)).is_source_full(),
         is_active_likely_to_fail: is_active_likely_to_fail(inputs, now, assessment),
+        is_active_silent: Observed::new(inputs, now, assessment.direction(ACTIVE)).source() == Database::Down
+            && fencing_move(inputs, now, &assessment.directions).is_some_and(|(_, run)| only_makes_read_only(run)),
         has_target_restarted: assessment.directions.iter().any(|own| has_target_restarted(inputs, now, *own)),
     }
 }
@@ -42,11 +46,24 @@ fn is_active_likely_to_fail(inputs: Inputs<'_>, now: Now, assessment: &Assessmen
     let switchover = || inputs.ledger.active_run_of(assessment.service()).filter(|run| run.is_outage_switchover());
     let run = fencing_move(inputs, now, &assessment.directions).map(|(_, run)| run).or_else(switchover);
     observed.is_source_full()
+        || has_return_failed(inputs, now, assessment)
         || run.is_some_and(|run| {
             let had_databases = run.is_outage_switchover()
                 || (run.incident.is_some() && run.replication.iter().all(|evidence| evidence.down_since.is_none()));
             (assessment.member.outage.is_some() && had_databases)
                 || (observed.source() == Database::Down && only_makes_read_only(run))
+        })
+}
+
+/// True if a return to the active region only waits for an application that does not come up. The command to stay would
+/// order the same again.
+fn has_return_failed(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> bool {
+    let run = inputs.ledger.active_run_of(assessment.service()).filter(|run| run.is_reinstatement());
+    let is_for_application = |step: &Step| matches!(effect(step), None | Some(EffectKind::Scale | EffectKind::Verify));
+    assessment.member.outage.is_some()
+        && run.is_some_and(|run| {
+            open_steps(run).all(|step| is_for_application(&run.plan.steps[step]))
+                && is_held_up(inputs, now, run, open_steps(run))
         })
 }
 

@@ -24,8 +24,8 @@ use crate::model::indexes::StepIndex;
 use crate::model::response::service_roles::PendingRegion;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{
-    self, AdjustmentKind, Applied, EffectKind, Gate, GuardStop, Now, ProbeName, Purpose, StepEnd, StopReason, Truth,
-    WallTime, Work,
+    self, AdjustmentKind, Applied, EffectKind, Gate, GuardStop, Health, MonoTime, Now, ProbeName, Purpose, StepEnd,
+    StopReason, Truth, WallTime, Work,
 };
 use crate::plan::longest_ttl;
 use crate::plan::router_check::is_router_check;
@@ -36,6 +36,8 @@ const MIN_PATIENCE: Duration = Duration::from_secs(5);
 const MIN_PATIENCE_WITH_CALL: Duration = Duration::from_secs(10);
 /// The same for a step that has failed, which is checked again every ten seconds and may then continue.
 const MIN_PATIENCE_WITH_STEP: Duration = Duration::from_secs(30);
+/// The same for a provider that does not answer, which is no evidence about its database.
+const MIN_PATIENCE_WITH_PROVIDER: Duration = Duration::from_secs(60);
 /// Maximum number of moves that are replaced in one incident. The next one waits for an operator.
 const MAX_SUPERSEDED: usize = 3;
 
@@ -66,8 +68,8 @@ pub(super) fn observe_run(inputs: Inputs<'_>, now: Now, directions: &[Direction<
         let allowed = plan_duration(inputs.ledger, &run.plan).saturating_mul(2).max(MIN_PATIENCE_WITH_STEP);
         // An operator's choice of a region stands. A mere start of the processes there gets no longer than our own.
         let only_starts = run.plan.steps.iter().all(|step| step.terms.adjustment().is_some());
-        let is_overdue =
-            (run.is_own_reinstatement() || only_starts) && inputs.times.since_start(&run.id, now.mono) > Some(allowed);
+        let is_overdue = (run.is_own_reinstatement() || only_starts)
+            && (inputs.times.since_start(&run.id, now.mono) > Some(allowed) || watch.awaits_only_failing_checks());
         Run::Reinstate { is_overdue, has_routed: run.has_routed() }
     } else if watch.is_maintenance() {
         Run::Maintenance
@@ -257,7 +259,10 @@ impl<'a> Watch<'a> {
         let is_overtaken = run.may_have_promoted() && stops().any(|stop| stop.reason == StopReason::StrandedWrites);
         if self.is_target_lost() || ((is_stopped || self.has_long_idle_route()) && is_unfit()) {
             MoveProgress::TargetLost
-        } else if run.is_switchover() && !run.may_have_promoted() && has_source_died(inputs, now, direction, run) {
+        } else if run.is_switchover()
+            && !run.may_have_promoted()
+            && (has_source_died(inputs, now, direction, run) || self.has_source_vanished())
+        {
             MoveProgress::SourceLost
         } else if is_overtaken && !is_operators_choice {
             MoveProgress::Overtaken
@@ -276,6 +281,27 @@ impl<'a> Watch<'a> {
         } else {
             MoveProgress::Advancing
         }
+    }
+
+    /// True if the run has nothing to do but wait for health checks, and those have had their time.
+    fn awaits_only_failing_checks(self) -> bool {
+        let is_failing = |step: StepIndex| {
+            let allowed = overrun_time(self.inputs, self.run, step).max(self.patience(MIN_PATIENCE_WITH_STEP));
+            matches!(self.run.plan.steps[step].work, Work::VerifyProbe { .. }) && self.open_for(step) >= allowed
+        };
+        self.open_steps().map(is_failing).min() == Some(true)
+    }
+
+    /// True if the old region's provider has long been silent in an outage, while that of the target answers. It is lost
+    /// with its region, so no probe will say that the database is down. The predicted loss grows for as long as the
+    /// switchover waits for its last write, and would end up beyond the RPO.
+    fn has_source_vanished(self) -> bool {
+        let Self { inputs, now, direction, .. } = self;
+        let has_lasted = |since: MonoTime| now.mono.since(since) >= self.patience(MIN_PATIENCE_WITH_PROVIDER);
+        let is_silent = |source: &Detector| source.health() == Some(Health::Unknown) && has_lasted(source.since());
+        inputs.decider.state(direction.index).met_since.is_some_and(has_lasted)
+            && self.observed().sources().any(is_silent)
+            && self.observed().target() == Database::Standby
     }
 
     fn patience(self, minimum: Duration) -> Duration {
