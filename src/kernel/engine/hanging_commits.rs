@@ -10,7 +10,8 @@ use crate::decide::guards::admit::{Occasion, Request, admit};
 use crate::decide::maintenance::blocking_window;
 use crate::decide::placement::advice::advise;
 use crate::decide::placement::observe::servers::awaits_any_result;
-use crate::decide::regions::stored::active_directions;
+use crate::decide::placement::trouble::{reminder_interval, reminder_key};
+use crate::decide::regions::stored::{active_directions, open_incident};
 use crate::model::{Alert, AlertKey, Importance, NoticeKind, Now, ProbeName, ScenarioSettings, Symptom};
 use crate::notify::context::Emitter;
 use crate::notify::notifier::HangingCommits;
@@ -36,12 +37,17 @@ pub(super) fn track_hanging_commits(cx: &mut DecideContext<'_>, now: Now, index:
             seen: now.mono,
             is_reported: false,
             lacks_choice: false,
+            reminded_at: None,
         });
         hanging.seen = now.mono;
         let is_due = now.mono.since(hanging.since) >= PAGE_AFTER || lacks_storage(cx.inputs(), probe);
         if is_due && (!hanging.is_reported || (hanging.lacks_choice && can_move(cx.inputs(), now, probe))) {
-            hanging.is_reported |= page(cx, now, probe);
+            hanging.is_reported |= page(cx, now, probe, AlertKey::of_hanging_commits(probe));
             hanging.lacks_choice = lacks_storage(cx.inputs(), probe) && !can_move(cx.inputs(), now, probe);
+        } else if is_reminder_due(cx.inputs(), now, probe, hanging)
+            && page(cx, now, probe, reminder_key(probe, now.wall))
+        {
+            hanging.reminded_at = Some(now.wall);
         }
         cx.notifier.hanging_commits.insert(probe.clone(), hanging);
     } else if let Some(hanging) = known {
@@ -68,6 +74,18 @@ fn affected_scenario<'a>(inputs: Inputs<'a>, probe: &ProbeName) -> Option<&'a Sc
     })
 }
 
+/// Customers who cannot write are down, so a declared service is reminded of that like of any outage. One with an incident
+/// has the reminders of that.
+fn is_reminder_due(inputs: Inputs<'_>, now: Now, probe: &ProbeName, hanging: HangingCommits) -> bool {
+    let since = hanging.reminded_at.map_or(hanging.since + PAGE_AFTER, |at| now.mono_of(at));
+    let is_due = |scenario: &ScenarioSettings| {
+        scenario.regions.is_some()
+            && now.mono >= since + reminder_interval(scenario.rto.get())
+            && open_incident(inputs, &active_directions(inputs.settings, inputs, &scenario.service)).is_none()
+    };
+    hanging.is_reported && affected_scenario(inputs, probe).is_some_and(is_due)
+}
+
 /// True if a plain `failover` would be offered and accepted.
 fn can_move(inputs: Inputs<'_>, now: Now, probe: &ProbeName) -> bool {
     let Some(ScenarioSettings { service, .. }) = affected_scenario(inputs, probe) else { return false };
@@ -87,7 +105,7 @@ pub(super) fn hang_cause<'a>(inputs: Inputs<'_>, probe: &'a ProbeName) -> Commit
 }
 
 /// Returns true if the page was sent.
-fn page(cx: &mut DecideContext<'_>, now: Now, probe: &ProbeName) -> bool {
+fn page(cx: &mut DecideContext<'_>, now: Now, probe: &ProbeName, key: AlertKey) -> bool {
     if cx.status.is_follower() || cx.notifier.maintenance.of_probe(probe).is_some() {
         return false;
     }
@@ -103,7 +121,6 @@ fn page(cx: &mut DecideContext<'_>, now: Now, probe: &ProbeName) -> bool {
     let fact = OutageFact::CannotWrite { reason, moves: moves.as_ref() };
     let subject = fact.of(About { severity: &severity, name: service.as_str() });
     let notice = cx.notice(now, NoticeKind::ProbeDown, Importance::Page, None, subject);
-    let alert = Alert::firing(AlertKey::of_hanging_commits(probe));
-    cx.effects.notify(notice.with_alert(alert).about_scenario(&name, &severity));
+    cx.effects.notify(notice.with_alert(Alert::firing(key)).about_scenario(&name, &severity));
     true
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use serde::{Deserialize, Serialize};
 
 use crate::model::indexes::ScenarioIndex;
-use crate::model::{Importance, MonoTime, ProbeName, RegionName, RunId, Settings, StepName};
+use crate::model::{Importance, MonoTime, ProbeName, RegionName, RunId, Settings, StepName, WallTime};
 use crate::notify::maintenance::Maintenance;
 use crate::plan::shared_regions;
 
@@ -175,6 +175,9 @@ pub(crate) struct HangingCommits {
     /// True if a move would help, and none within the RPO was possible at the time of the page.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) lacks_choice: bool,
+    /// The time of the reminder whose alert is open.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) reminded_at: Option<WallTime>,
 }
 
 /// Maps per-scenario state to new settings. A scenario keeps its state if its condition is unchanged.

@@ -32,8 +32,6 @@ const MAX_STALL: Duration = Duration::from_secs(30);
 /// How late a run is, and why.
 pub(crate) struct Timing {
     pub(crate) delay: Delay,
-    /// The step that is late, or will be first.
-    slowest: Option<StepIndex>,
     /// The time at which the delay may change without new events.
     wake: Option<MonoTime>,
 }
@@ -108,8 +106,12 @@ pub(crate) fn timing(cx: &RunContext<'_>, now: Now, driver: &Driver) -> Option<T
     };
     let upcoming = warn_at.into_iter().chain(failing.map(|(at, _)| at)).filter(|at| now.mono < *at);
     Some(Timing {
-        delay: Delay { run: run.id.clone(), deadline, pace },
-        slowest: slowest.map(|(_, index)| index),
+        delay: Delay {
+            run: run.id.clone(),
+            deadline,
+            pace,
+            step: slowest.map(|(_, index)| run.plan.steps[index].name.clone()),
+        },
         wake: upcoming.chain(due).min(),
     })
 }
@@ -132,8 +134,12 @@ fn time_reprotect(now: Now, run: &RunLedger, driver: &Driver) -> Option<Timing> 
     // A copy that keeps stalling for a while pages only once.
     let pace = if now.mono < due { Pace::Unknown } else { Pace::Slow };
     Some(Timing {
-        delay: Delay { run: run.id.clone(), deadline: Deadline::None, pace },
-        slowest: Some(index),
+        delay: Delay {
+            run: run.id.clone(),
+            deadline: Deadline::None,
+            pace,
+            step: Some(run.plan.steps[index].name.clone()),
+        },
         wake: Some(due).filter(|due| now.mono < *due),
     })
 }
@@ -149,7 +155,13 @@ pub(crate) fn lateness_subject(
 ) -> Headline {
     let run = &inputs.ledger.runs[&driver.run];
     let open = || run.step_indexes().find(|index| !run.steps[*index].is_finished() && run.is_step_ready(*index));
-    let titled = timing.slowest.or_else(open).map(|index| (index, step_title(run, index)));
+    let titled = timing
+        .delay
+        .step
+        .as_ref()
+        .and_then(|step| run.step_index(step))
+        .or_else(open)
+        .map(|index| (index, step_title(run, index)));
     let step = titled.as_ref().map(|(index, name)| {
         let awaited = driver.waits_for(inputs.ledger, *index).map(|(other, _)| &other.id);
         match (slow_step(now, run, driver, *index, name), awaited.or(barriers.awaited(&run.id, *index))) {

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::model::text::escape_line;
-use crate::model::{ScenarioSettings, Severity};
+use crate::model::{RegionName, ScenarioSettings, Severity};
 
 /// The service or the scenario that a notice is about, by the name that its user wrote.
 #[derive(Clone, Copy, Debug, derive_more::Display)]
@@ -42,6 +42,11 @@ impl Headline {
             (false, true) => Self::new(format!("{owner}: drill: {}", self.text)),
             (false, false) => Self::new(format!("{owner}: {}", self.text)),
         }
+    }
+
+    /// Like [`Self::of_owner`], for an owner that is down in this region.
+    pub(crate) fn of_outage(self, owner: About<'_>, region: &RegionName) -> Self {
+        self.of_owner(format_args!("{owner} is down in {region}"), false)
     }
 
     pub(crate) fn into_line(self) -> String {

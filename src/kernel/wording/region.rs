@@ -78,15 +78,17 @@ impl RegionFact<'_> {
 
 /// What the one notice that is sent says about those of the other services.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Addition {
+pub(crate) enum Addition<'a> {
+    OthersAreDown(&'a [&'a str]),
     OthersFollow,
     OthersMayHaveSome,
     WasTheLast,
 }
 
-impl Addition {
+impl Addition<'_> {
     pub(crate) fn after(self, subject: &str) -> String {
         let sentence = match self {
+            Self::OthersAreDown(services) => &format!("Also down: {}", list_names(services.iter().copied())),
             Self::OthersFollow => "The other services are reported together",
             Self::OthersMayHaveSome => "Other services may have some too: `failoverd services`",
             Self::WasTheLast => "It was the last that this alert waited for",

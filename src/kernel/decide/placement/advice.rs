@@ -34,6 +34,7 @@ use crate::journal::state::run::RunLedger;
 use crate::model::time_format::{allowance_for, with_growth};
 use crate::model::{Hold, HumanDuration, Mode, Now, ServiceName};
 use crate::report::view::ChoiceView;
+use crate::wording::Headline;
 use crate::wording::advice::{Advice, Caveat, CommandLine, Cost, Goal, Offer, Remedy, Suggestion};
 use crate::wording::conflicts::{ConflictFact, ConflictReport};
 use crate::wording::stops::{ReasonToStay, Stop};
@@ -129,6 +130,18 @@ pub(crate) fn alternatives(inputs: Inputs<'_>, now: Now, run: &RunLedger) -> Adv
     } else {
         Advice::default()
     }
+}
+
+/// Lets the page about a run of a declared service open with its outage, if customers are down.
+pub(crate) fn with_outage(inputs: Inputs<'_>, now: Now, run: &RunLedger, subject: Headline) -> Headline {
+    let scenario =
+        inputs.decider.scenario(&run.scenario).filter(|own| own.declared_direction().is_some() && !run.is_drill());
+    let Some((scenario, assessment)) = scenario.zip(assess(inputs.settings, inputs, now, &run.service)) else {
+        return subject;
+    };
+    let member = &assessment.member;
+    let region = member.all().find(|id| member.has_clients(*id) && !member.serves(*id)).unwrap_or(ACTIVE);
+    if member.is_down() { subject.of_outage(scenario.into(), assessment.name(region)) } else { subject }
 }
 
 /// Returns the stop of a run with its alternatives. They come first if the move is no longer needed or cannot reach the

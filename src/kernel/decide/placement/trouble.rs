@@ -11,12 +11,13 @@
 //! trouble of its moment, so this rule does not repeat it.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::decide::placement::conflict::Conflict;
-use crate::model::{IncidentId, MonoTime, ProbeName, RegionName, RunId};
+use crate::model::{AlertCause, AlertKey, IncidentId, MonoTime, Now, ProbeName, RegionName, RunId, StepName, WallTime};
 
 /// The time that a difference must last before it counts, so that all probes have seen the change. An operator may
 /// also be in the middle of a move.
@@ -25,6 +26,20 @@ pub(crate) const MIN_DURATION: Duration = Duration::from_secs(10);
 const MIN_DURATION_IN_OUTAGE: Duration = Duration::from_secs(30);
 /// An RTO of seconds must not make a page of each.
 const MIN_REMINDER_INTERVAL: Duration = Duration::from_secs(60);
+
+pub(crate) fn reminder_interval(rto: Duration) -> Duration {
+    rto.max(MIN_REMINDER_INTERVAL)
+}
+
+/// Each reminder has an alert of its own, because adding to an acknowledged one would page nobody. It ends with the next
+/// reminder or with the outage, so they do not pile up.
+pub(crate) fn reminder_key(about: impl Display, at: WallTime) -> AlertKey {
+    AlertKey::new(AlertCause::Overdue, format_args!("{about}/reminder/{}", at.0))
+}
+
+pub(crate) fn is_reminder(key: &AlertKey) -> bool {
+    key.cause == AlertCause::Overdue && key.subject.split('/').rev().nth(1) == Some("reminder")
+}
 
 /// What people must know about a service. It has no amounts, which keep changing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,6 +97,8 @@ pub(crate) struct Delay {
     pub(crate) run: RunId,
     pub(crate) deadline: Deadline,
     pub(crate) pace: Pace,
+    /// The step that is late, or will be first.
+    pub(crate) step: Option<StepName>,
 }
 
 /// The end of a run's RTO.
@@ -172,8 +189,12 @@ pub(crate) struct Told {
     has_advice: bool,
     /// True if a maintenance window has kept the conflict from paging.
     is_unheard: bool,
-    /// The time of the last page, or of the beginning of the outage if that is later.
-    quiet_since: Option<MonoTime>,
+    /// The time since which this process has seen customers down.
+    down_since: Option<MonoTime>,
+    /// The time of its last page.
+    paged_at: Option<MonoTime>,
+    /// The time of the reminder whose alert is open.
+    pub(crate) reminded_at: Option<WallTime>,
     /// The time since which there has been something to tell.
     pub(crate) differs_since: Option<MonoTime>,
 }
@@ -190,7 +211,7 @@ impl Told {
         } else if delays.is_some_and(|(now, told)| (told.deadline, now.deadline) == (Deadline::Ahead, Deadline::Passed))
         {
             Some(News::MissedRto)
-        } else if delays.is_some_and(|(now, told)| now.pace > told.pace.max(Pace::WithinEstimate)) {
+        } else if delays.is_some_and(|(now, told)| has_stalled_anew(now, told)) {
             Some(News::SlowStep)
         } else if !self.needs_person(trouble) {
             // The daemon is at work, or has asked for approval.
@@ -207,13 +228,22 @@ impl Told {
         trouble.hindrance.as_ref().is_some_and(|own| *own != Hindrance::BlockedFailover || self.has_advice)
     }
 
-    /// Returns the time at which people are paged again without news. An answer of theirs counts like a page.
+    /// Returns the time at which people are paged again without news. `known_since` is the time of the incident, or of the
+    /// last answer to it, which counts like a page.
     ///
     /// A denial is often right when it is given: the daemon cannot reach a region that serves. If that region then fails,
     /// no probe changes, and without a reminder nobody would ever be asked again.
-    pub(crate) fn reminder_at(&self, rto: Duration, answered_at: Option<MonoTime>) -> Option<MonoTime> {
-        let since = self.quiet_since?;
-        Some(since.max(answered_at.unwrap_or(since)) + rto.max(MIN_REMINDER_INTERVAL))
+    pub(crate) fn reminder_at(&self, rto: Duration, known_since: Option<WallTime>, now: Now) -> Option<MonoTime> {
+        let (down_since, interval) = (self.down_since?, reminder_interval(rto));
+        let Some(paged_at) = self.paged_at else {
+            // The pages of an earlier process are not known. A new interval for each process would let restarts put the
+            // reminder off for ever, so it comes at the next whole number of intervals.
+            let elapsed = now.wall_of(down_since).since(known_since.unwrap_or(WallTime(0)));
+            let past = Duration::from_millis((elapsed.as_millis() % interval.as_millis()) as u64);
+            return Some(down_since + (interval - past));
+        };
+        let known_since = known_since.map_or(down_since, |at| now.mono_of(at).min(now.mono));
+        Some(down_since.max(paged_at).max(known_since) + interval)
     }
 
     /// True if a conflict reads differently than when it was recorded, although that may be no news.
@@ -260,12 +290,18 @@ impl Told {
             (told, Some(delay)) => *told = Some(Delay { pace: Pace::Unknown, ..delay.clone() }),
             (_, None) => {}
         }
-        self.quiet_since = trouble.damage.is_down.then(|| self.quiet_since.unwrap_or(now));
+        self.down_since = trouble.damage.is_down.then(|| self.down_since.unwrap_or(now));
+        self.reminded_at = self.reminded_at.filter(|_| trouble.damage.is_down);
     }
 
     /// Notes a page about the outage or its run. Such a page says nothing about a conflict.
     pub(crate) fn note_page(&mut self, trouble: &Trouble, has_advice: bool, now: MonoTime) {
-        self.quiet_since = self.quiet_since.map(|_| now);
+        self.paged_at = Some(now);
+        self.note_state(trouble, has_advice);
+    }
+
+    /// Notes what such a page has said, also if its time is not known.
+    pub(crate) fn note_state(&mut self, trouble: &Trouble, has_advice: bool) {
         if trouble.conflict().is_some() {
             return;
         }
@@ -283,7 +319,10 @@ impl Told {
             News::BlindSpot => self.trouble.unobserved.clone_from(&trouble.unobserved),
             News::MissedRto | News::SlowStep => {
                 if let Some((told, delay)) = self.trouble.delay.as_mut().zip(trouble.delay.as_ref()) {
-                    (told.deadline, told.pace) = (delay.deadline, delay.pace.max(told.pace));
+                    told.deadline = delay.deadline;
+                    if delay.pace >= Pace::Slow {
+                        (told.pace, told.step) = (delay.pace, delay.step.clone());
+                    }
                 }
             }
             News::NewFault | News::Worse | News::OtherCommand | News::StillDown => {}
@@ -299,7 +338,7 @@ impl Told {
             told.ways_out.clone_from(&trouble.ways_out);
         }
         if news.is_some() {
-            (self.is_unheard, self.quiet_since) = (is_silenced, self.quiet_since.map(|_| now));
+            (self.is_unheard, self.paged_at) = (is_silenced, Some(now));
         }
     }
 
@@ -311,6 +350,15 @@ impl Told {
         let told = &mut self.trouble;
         (told.hindrance, told.damage) = (trouble.hindrance.clone(), trouble.damage.clone());
         told.ways_out = if moves || trouble.damage.is_down { Vec::new() } else { trouble.ways_out.clone() };
+    }
+}
+
+/// Of the steps that are only slow, one page says enough. One that keeps failing needs a person of its own.
+fn has_stalled_anew(delay: &Delay, told: &Delay) -> bool {
+    match delay.pace {
+        Pace::Unknown | Pace::WithinEstimate => false,
+        Pace::Slow => told.pace < Pace::Slow,
+        Pace::Failing => told.pace < Pace::Slow || told.step != delay.step,
     }
 }
 
@@ -409,29 +457,34 @@ mod tests {
     #[test]
     fn a_late_run_pages_once_for_each_way_in_which_it_gets_worse() {
         let mut told = Told::default();
-        let mut tell = |deadline, pace| {
-            let trouble = Trouble { delay: Some(Delay { run: "R-1".into(), deadline, pace }), ..Trouble::default() };
+        let mut tell = |deadline, pace, step: &str| {
+            let delay = Delay { run: "R-1".into(), deadline, pace, step: Some(step.into()) };
+            let trouble = Trouble { delay: Some(delay), ..Trouble::default() };
             told.follow(&trouble, false, at(0));
             told.news(&trouble, false).inspect(|news| told.note_news(&trouble, *news, at(0)))
         };
-        assert_eq!(tell(Deadline::Ahead, Pace::WithinEstimate), None);
-        assert_eq!(tell(Deadline::Ahead, Pace::Slow), Some(News::SlowStep));
-        assert_eq!(tell(Deadline::Ahead, Pace::WithinEstimate), None);
-        assert_eq!(tell(Deadline::Ahead, Pace::Slow), None);
-        assert_eq!(tell(Deadline::Ahead, Pace::Failing), Some(News::SlowStep));
-        assert_eq!(tell(Deadline::Passed, Pace::Failing), Some(News::MissedRto));
-        assert_eq!(tell(Deadline::Passed, Pace::WithinEstimate), None);
-        assert_eq!(tell(Deadline::Passed, Pace::Slow), Some(News::SlowStep));
+        assert_eq!(tell(Deadline::Ahead, Pace::WithinEstimate, "fence"), None);
+        assert_eq!(tell(Deadline::Ahead, Pace::Slow, "fence"), Some(News::SlowStep));
+        assert_eq!(tell(Deadline::Ahead, Pace::Failing, "fence"), None);
+        assert_eq!(tell(Deadline::Ahead, Pace::WithinEstimate, "promote"), None);
+        assert_eq!(tell(Deadline::Ahead, Pace::Slow, "promote"), None);
+        assert_eq!(tell(Deadline::Ahead, Pace::Failing, "promote"), Some(News::SlowStep));
+        assert_eq!(tell(Deadline::Passed, Pace::Failing, "promote"), Some(News::MissedRto));
+        assert_eq!(tell(Deadline::Passed, Pace::WithinEstimate, "route"), None);
+        assert_eq!(tell(Deadline::Passed, Pace::Slow, "route"), Some(News::SlowStep));
     }
 
     #[test]
     fn people_are_reminded_an_rto_after_the_last_page_or_answer() {
+        let wall = |seconds: u64| WallTime(0) + Duration::from_secs(seconds);
+        let now = Now { mono: at(100), wall: wall(1_100) };
         let mut trouble = down(Hindrance::BlockedFailover, Vec::new());
         let mut told = after_page(&trouble);
-        assert_eq!((told.reminder_at(RTO, None), told.reminder_at(RTO, Some(at(40)))), (Some(at(300)), Some(at(340))));
-        assert_eq!(told.reminder_at(Duration::from_secs(5), None), Some(at(60)));
+        assert_eq!(told.reminder_at(RTO, None, now), Some(at(300)));
+        assert_eq!(told.reminder_at(RTO, Some(wall(1_040)), now), Some(at(340)));
+        assert_eq!(told.reminder_at(Duration::from_secs(5), None, now), Some(at(60)));
         trouble.damage.is_down = false;
         told.follow(&trouble, false, at(50));
-        assert_eq!(told.reminder_at(RTO, None), None);
+        assert_eq!(told.reminder_at(RTO, None, now), None);
     }
 }

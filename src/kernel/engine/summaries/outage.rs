@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::notices::{Inputs, body, demoted, muted};
+use crate::decide::placement::trouble::{is_reminder, reminder_interval};
 use crate::decide::regions::stored::only_lost_standby;
 use crate::journal::lookup::Group;
 use crate::journal::queries::{event_incidents, is_explained};
@@ -40,6 +41,8 @@ struct Outage {
     opened: BTreeMap<Topic, (MonoTime, usize)>,
     /// The newest recovery that no page has covered, and the time at which the progress is reported.
     unreported: Option<(Notice, MonoTime)>,
+    /// The time of the last reminder to each set of receivers.
+    reminded: BTreeMap<Option<Vec<RouteName>>, MonoTime>,
     /// The services that a page has called back.
     reported: BTreeSet<ServiceName>,
 }
@@ -76,6 +79,7 @@ impl Outages {
             // Whoever has approved it knows.
             NoticeKind::RunStarted if !is_shared && run.is_some_and(is_approved) => demoted(notice),
             _ if !is_shared => notice,
+            _ if is_page && is_reminder(&notice.alert().key) => outage.remind(inputs, incident, notice),
             NoticeKind::RunStarted if outage.sent.contains_key(&topic) => muted(notice),
             NoticeKind::RunStarted => {
                 outage.sent.insert(topic, now);
@@ -165,6 +169,27 @@ fn is_under_way(inputs: Inputs<'_>, incident: &Incident) -> bool {
 }
 
 impl Outage {
+    /// Lets one reminder stand for all services that are down. It comes as often as the shortest RTO among them asks for.
+    fn remind(&mut self, inputs: Inputs<'_>, incident: &Incident, notice: Notice) -> Notice {
+        let rto = inputs.settings.scenario(&incident.scenario).map(|scenario| scenario.rto.get()).unwrap_or_default();
+        let (now, interval) = (inputs.now.mono, reminder_interval(rto));
+        // The service's own last reminder was a whole interval ago, but may have taken a moment to get here.
+        if self.reminded.get(&notice.routes).is_some_and(|at| now.since(*at) + SAME_MESSAGE < interval) {
+            return muted(notice);
+        }
+        self.reminded.insert(notice.routes.clone(), now);
+        let others = Recovery::of(inputs, incident.event_id()).down;
+        let others: Vec<&str> = others
+            .into_iter()
+            .filter(|other| Some(*other) != service_of(inputs, incident))
+            .map(ServiceName::as_str)
+            .collect();
+        match others.is_empty() {
+            true => notice,
+            false => Notice { subject: Addition::OthersAreDown(&others).after(&notice.subject), ..notice },
+        }
+    }
+
     /// Returns a page once no service is on its way any more, and until then the progress now and then.
     fn take_due(&mut self, inputs: Inputs<'_>, event: &IncidentId) -> Option<Notice> {
         let (newest, progress_at) = self.unreported.as_mut()?;

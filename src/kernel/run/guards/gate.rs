@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::decide::placement::advice::with_alternatives;
+use crate::decide::placement::advice::{with_alternatives, with_outage};
 use crate::decide::placement::observe::assess;
 use crate::decide::placement::service_state::Writes;
 use crate::detect::detector::Detector;
@@ -191,6 +191,7 @@ fn stop_run(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepI
     driver.steps[index].state = ActivityState::Idle;
     let choices = with_alternatives(cx.inputs(), now, cx.journal.run(&run), &reason);
     let subject = RunFact::Stopped { step: &step_title(cx.journal.run(&run), index), stop: &choices }.of(&run);
+    let subject = with_outage(cx.inputs(), now, cx.journal.run(&run), subject);
     if cx.commit(
         now,
         JournalEntry::StepParked {

@@ -7,15 +7,15 @@ use std::time::Duration;
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::decision::{decide, next_step};
 use crate::decide::placement::action::Action;
-use crate::decide::placement::advice::conflict_report;
+use crate::decide::placement::advice::{conflict_report, with_outage};
 use crate::decide::placement::conflict::{Conflict, breaks_silence};
 use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::observe::servers::awaits_any_result;
 use crate::decide::placement::observe::trouble::{is_being_set_right, observe_trouble, reportable_conflict, ways_out};
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::record::probe_traffic;
-use crate::decide::placement::service_state::{ACTIVE, RegionId};
-use crate::decide::placement::trouble::{Hindrance, News, Pace, Told, Trouble};
+use crate::decide::placement::service_state::{ACTIVE, Database, RegionId};
+use crate::decide::placement::trouble::{Hindrance, News, Pace, Told, Trouble, reminder_key};
 use crate::decide::placement::work::RequiredWork;
 use crate::decide::regions::stored::{Direction, open_incident, store_roles, wake_at};
 use crate::journal::state::incident::Incident;
@@ -106,7 +106,7 @@ pub(super) fn tell(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_
 
 fn apply_rule(cx: &mut RunContext<'_>, now: Now, case: &Case<'_>, told: &mut Told, action: Action) {
     let trouble = &case.trouble;
-    inherit_blocked_failover(cx.inputs(), now, case, told);
+    inherit_blocked_failover(cx.inputs(), case, told);
     let news = told.news(trouble, case.is_silenced(cx.inputs()));
     // The new incident of a refusal that has lapsed pages by itself.
     let is_still_down = news.is_none() && action != Action::AskAgain && is_reminder_due(cx, now, case, told);
@@ -125,14 +125,18 @@ fn apply_rule(cx: &mut RunContext<'_>, now: Now, case: &Case<'_>, told: &mut Tol
     }
     let is_about_state = match news {
         None | Some(News::Worse | News::OtherCommand) => true,
-        // The page about a run also names its step, and the commands for that.
-        Some(News::StillDown) => trouble.conflict().is_some() || case.timing.is_none(),
+        // The page about a run also names its step, and the commands for that. They are of no use without the target.
+        Some(News::StillDown) => {
+            let member = &case.assessment.member;
+            case.timing.is_none()
+                || member.current_move().is_some_and(|current| member[current.to].database == Database::Down)
+        }
         Some(News::NewFault | News::BlindSpot | News::MissedRto | News::SlowStep) => false,
     };
     match (news, case.conflict.filter(|_| is_about_state)) {
         (_, Some(conflict)) => report_conflict(&mut cx.decide_context(), now, case, told, conflict, news),
         (Some(news), None) => {
-            page(cx, now, case, news);
+            page(cx, now, case, told, news);
             told.note_news(&case.with_ways_out(cx.inputs(), now), news, now.mono);
             // There may be further news.
             wake_at(&mut cx.decide_context(), case.first(), now.mono + Duration::from_millis(1));
@@ -142,13 +146,13 @@ fn apply_rule(cx: &mut RunContext<'_>, now: Now, case: &Case<'_>, told: &mut Tol
 }
 
 /// The page of a guard may be that of an earlier process.
-fn inherit_blocked_failover(inputs: Inputs<'_>, now: Now, case: &Case<'_>, told: &mut Told) {
+fn inherit_blocked_failover(inputs: Inputs<'_>, case: &Case<'_>, told: &mut Told) {
     let decision = open_incident(inputs, &case.assessment.directions).and_then(|(_, own)| own.policy_decision.as_ref());
     if !told.has_advice()
         && case.trouble.hindrance == Some(Hindrance::BlockedFailover)
         && matches!(decision, Some(PolicyDecision::Hold(hold)) if hold.pages())
     {
-        told.note_page(&case.trouble, true, now.mono);
+        told.note_state(&case.trouble, true);
     }
 }
 
@@ -164,12 +168,12 @@ fn is_reminder_due(cx: &mut RunContext<'_>, now: Now, case: &Case<'_>, told: &To
     if incident.is_none() && case.conflict.is_none() && !is_late {
         return false;
     }
-    let refused_at = incident.and_then(|incident| {
+    let known_since = incident.map(|incident| {
         let denied_at = incident.answered.as_ref().filter(|answer| !answer.approved).map(|answer| answer.at);
-        denied_at.max(inputs.ledger.newest_run_of(incident).and_then(|run| run.ended).map(|(_, at)| at))
+        let ended_at = inputs.ledger.newest_run_of(incident).and_then(|run| run.ended).map(|(_, at)| at);
+        denied_at.max(ended_at).unwrap_or(incident.opened)
     });
-    let rto = case.first().scenario.rto.get();
-    let Some(due) = told.reminder_at(rto, refused_at.map(|at| now.mono_of(at).min(now.mono))) else { return false };
+    let Some(due) = told.reminder_at(case.first().scenario.rto.get(), known_since, now) else { return false };
     has_come(&mut cx.decide_context(), now, case.first(), due)
 }
 
@@ -202,15 +206,11 @@ fn has_settled(cx: &mut DecideContext<'_>, now: Now, case: &Case<'_>, told: &mut
 }
 
 /// Pages about the outage or its run.
-fn page(cx: &mut RunContext<'_>, now: Now, case: &Case<'_>, news: News) {
+fn page(cx: &mut RunContext<'_>, now: Now, case: &Case<'_>, told: &mut Told, news: News) {
     let (inputs, trouble) = (cx.inputs(), &case.trouble);
     let incident = open_incident(inputs, &case.assessment.directions);
     let notice = match (news, &case.timing) {
-        (News::MissedRto | News::SlowStep, Some(timing)) => late_page(cx, now, timing, news),
-        (News::StillDown, Some(timing)) => late_page(cx, now, timing, news).map(|notice| match incident {
-            Some((_, incident)) => with_own_alert(Notice { kind: NoticeKind::Holding, ..notice }, now, incident),
-            None => notice,
-        }),
+        (News::MissedRto | News::SlowStep | News::StillDown, Some(timing)) => late_page(cx, now, timing, news),
         _ => incident.and_then(|(owner, incident)| {
             let (scenario, region) = (owner.scenario, &owner.pair.from);
             let (decision, _) = decide(inputs, now, owner.index, scenario, incident);
@@ -230,7 +230,7 @@ fn page(cx: &mut RunContext<'_>, now: Now, case: &Case<'_>, news: News) {
         }),
     };
     if let Some(notice) = notice {
-        cx.effects.notify(notice);
+        cx.effects.notify(if news == News::StillDown { as_reminder(notice, now, case, told) } else { notice });
     }
     if let Some(parts) = &mut cx.decider.state_mut(case.first().index).working_parts {
         parts.retain(|probe| !trouble.new_faults.contains(probe));
@@ -242,6 +242,7 @@ fn late_page(cx: &RunContext<'_>, now: Now, timing: &Timing, news: News) -> Opti
     let (inputs, run) = (cx.inputs(), &timing.delay.run);
     let barriers = Barriers::new(inputs, now, cx.runs.drivers());
     let subject = lateness_subject(inputs, now, cx.runs.driver(run)?, &barriers, timing, news == News::MissedRto);
+    let subject = with_outage(inputs, now, inputs.ledger.runs.get(run)?, subject);
     Some(build_run_notice(inputs.for_notices(), now, NoticeKind::RunOverdue, Importance::Page, run, subject))
 }
 
@@ -249,6 +250,11 @@ fn late_page(cx: &RunContext<'_>, now: Now, timing: &Timing, news: News) -> Opti
 fn with_own_alert(notice: Notice, now: Now, incident: &Incident) -> Notice {
     let key = AlertKey::new(AlertCause::Event, format_args!("{}/worse/{}", incident.event_id(), now.wall.0));
     notice.with_alert(Alert::firing(key))
+}
+
+fn as_reminder(notice: Notice, now: Now, case: &Case<'_>, told: &mut Told) -> Notice {
+    told.reminded_at = Some(now.wall);
+    notice.with_alert(Alert::firing(reminder_key(case.assessment.service(), now.wall)))
 }
 
 /// Returns the text of the conflict whose alert is open.
@@ -271,6 +277,7 @@ fn report_conflict(
         told.inherit_conflict(trouble, case.assessment.name(ACTIVE), is_silenced);
         news = told.news(trouble, is_silenced);
     }
+    let was_recorded = recorded.is_some();
     let text = conflict_report(inputs, now, case.assessment, conflict).to_string();
     let is_repeat = recorded == Some(&text) && matches!(news, None | Some(News::OtherCommand));
     if !is_repeat {
@@ -286,7 +293,9 @@ fn report_conflict(
         let kind = if conflict.0 == Conflict::TwoWritable { NoticeKind::TwoPrimaries } else { NoticeKind::Protection };
         let importance = if news.is_some() && !is_silenced { Importance::Page } else { Importance::Info };
         let notice = cx.notice(now, kind, importance, None, subject);
-        notify_of_conflict(cx, case.first(), notice, Alert::firing);
+        let notice = of_conflict(case.first(), notice, Alert::firing);
+        let is_reminder = news == Some(News::StillDown) && was_recorded && !is_silenced;
+        cx.effects.notify(if is_reminder { as_reminder(notice, now, case, told) } else { notice });
     }
     told.note_report(trouble, news, is_silenced, now.mono);
 }
@@ -298,13 +307,13 @@ fn resolve_conflict(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessmen
     {
         let subject = ServiceFact::ConflictOver { region: assessment.name(ACTIVE) }.of(service.as_str());
         let notice = cx.notice(now, NoticeKind::Protection, Importance::Info, None, subject);
-        notify_of_conflict(cx, first, notice, Alert::resolved);
+        cx.effects.notify(of_conflict(first, notice, Alert::resolved));
     }
 }
 
-fn notify_of_conflict(cx: &mut DecideContext<'_>, first: Direction<'_>, notice: Notice, alert: fn(AlertKey) -> Alert) {
+fn of_conflict(first: Direction<'_>, notice: Notice, alert: fn(AlertKey) -> Alert) -> Notice {
     let notice = notice.about_scenario(&first.scenario.name, &first.scenario.severity);
-    cx.effects.notify(notice.with_alert(alert(AlertKey::new(AlertCause::Conflict, first.service()))));
+    notice.with_alert(alert(AlertKey::new(AlertCause::Conflict, first.service())))
 }
 
 /// Counts the pages that guards, requests and runs have sent in this evaluation as having told the trouble.

@@ -2,7 +2,7 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::drills::record_drill_verdict;
-use crate::decide::placement::advice::with_alternatives;
+use crate::decide::placement::advice::{with_alternatives, with_outage};
 use crate::decide::placement::observe::control::record_epoch;
 use crate::decide::regions::stored::is_standby_run;
 use crate::event::EngineEffect;
@@ -219,6 +219,7 @@ fn stop_and_page(
         let subject =
             RunFact::Stopped { step: &step_title(run, index), stop: &Stop { may_resume: recheck.is_some(), ..stop } }
                 .of(&id);
+        let subject = with_outage(cx.inputs(), now, run, subject);
         // An API that serves reads but throttles changes would otherwise page at every timeout.
         let is_repeat = recheck.is_some() && driver.steps[index].has_resumed;
         let importance = if is_repeat { Importance::Info } else { Importance::Page };

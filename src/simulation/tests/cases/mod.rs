@@ -18,6 +18,7 @@ mod orders;
 mod pairs;
 mod parts;
 mod protection;
+mod reminders;
 mod roles;
 mod second_faults;
 mod setup;

@@ -333,5 +333,5 @@ fn database_that_is_lost_while_a_move_waits_for_the_router_pages() {
     case.run_for(12);
     case.forget_notices();
     case.lose(A);
-    case.expect(10, |case| case.pages("has got worse") == 1);
+    case.expect(10, |case| case.pages("the database in a is lost too") == 1);
 }

@@ -1,0 +1,85 @@
+//! The pages about an outage that goes on. The RTO of these services is 15 minutes.
+
+use kernel::engine::summaries::Summaries;
+use kernel::model::{AlertKey, Importance, Mode, MonoTime, Notice, Now, WallTime};
+
+use super::*;
+
+const RTO: u64 = 900;
+
+/// Returns the alerts of the pages that have this text.
+fn alerts(case: &Case, text: &str) -> Vec<AlertKey> {
+    let pages = case.notices().iter().filter(|own| own.importance == Importance::Page && own.subject.contains(text));
+    pages.map(|page| page.alert().key).collect()
+}
+
+fn is_open(case: &Case, key: &AlertKey) -> bool {
+    case.engine().open_alerts(case.history.player.now()).contains(key)
+}
+
+#[test]
+fn each_reminder_has_an_alert_that_ends_with_the_next_or_with_the_outage() {
+    let mut case = Case::new(Setup { mode: Mode::AlertOnly, ..Setup::default() });
+    case.break_health(A);
+    case.expect(2 * RTO + 60, |case| case.pages("shop is still down in a") == 2);
+    let [first, second] = &alerts(&case, "is still down")[..] else { panic!("{}", case.trace()) };
+    assert!(first != second && !is_open(&case, first) && is_open(&case, second));
+    case.repair_health(A);
+    case.expect(30, |case| !is_open(case, second));
+}
+
+#[test]
+fn restarts_do_not_put_off_a_reminder() {
+    let mut case = Case::new(Setup { mode: Mode::AlertOnly, ..Setup::default() });
+    case.lose(A);
+    for _ in 0..3 {
+        case.run_for(RTO / 3 - 20);
+        case.given("daemon restarts");
+    }
+    assert_eq!(case.pages("is still down"), 0, "{}", case.trace());
+    case.expect(90, |case| case.pages("is still down") == 1);
+}
+
+#[test]
+fn a_conflict_that_keeps_customers_down_is_paged_again_under_a_new_key() {
+    let mut case = Case::new(Setup { mode: Mode::AlertOnly, ..Setup::default() });
+    case.given("traffic of shop is set to b");
+    case.expect(RTO + 60, |case| case.pages("shop is down: traffic goes to b") == 2);
+    let keys = alerts(&case, "traffic goes to b, but");
+    assert!(keys[0] != keys[1] && keys.iter().all(|key| is_open(&case, key)), "{keys:?}");
+}
+
+#[test]
+fn a_database_that_cannot_write_is_paged_again() {
+    let mut case = Case::new(Setup { mode: Mode::AlertOnly, database: "redis", ..Setup::default() });
+    case.database(SHOP, A, "has a full disk");
+    case.expect(RTO + 60, |case| case.pages("cannot write") + case.pages("is still down") == 2);
+}
+
+#[test]
+fn a_region_has_one_reminder_that_names_all_and_mutes_no_news() {
+    let mut case = Case::new(Setup { services: 2, mode: Mode::AlertOnly, ..Setup::default() });
+    case.break_health(A);
+    case.expect(RTO + 60, |case| case.pages("is still down") == 2);
+    case.lose(A);
+    case.expect(20, |case| case.pages("has got worse") > 0);
+    let (mut summaries, engine) = (Summaries::default(), case.engine());
+    let sent = case.notices().iter().flat_map(|notice| {
+        let now = Now { mono: MonoTime::ZERO + notice.at.since(WallTime(0)), wall: notice.at };
+        summaries.filter(engine.settings(), engine.ledger(), now, Notice::clone(notice))
+    });
+    let pages: Vec<String> = sent.filter(|own| own.importance == Importance::Page).map(|own| own.subject).collect();
+    let count = |text| pages.iter().filter(|page| page.contains(text)).count();
+    assert_eq!([count("is still down"), count("Also down: shop"), count("has got worse")], [1, 1, 1], "{pages:#?}");
+}
+
+#[test]
+fn each_step_that_keeps_failing_pages_and_says_what_is_down() {
+    let mut case = Case::new(Setup::default());
+    case.given("step promote-postgres hangs");
+    case.given("step route-route53 hangs");
+    case.lose(A);
+    case.expect(120, |case| case.pages("shop is down in a: run") == 1);
+    case.given("step promote-postgres works");
+    case.expect(180, |case| case.pages("shop is down in a: run") > 1 && case.pages("point Route 53 at b") > 0);
+}
