@@ -118,6 +118,8 @@ fn ways_out(cx: GuardContext<'_>, id: &IncidentId, reason: &Hold) -> Advice {
             Some(direction) => with_other_choices(inputs, now, direction, remedy),
             None => Advice(remedy),
         },
+        // It has its turn when that service is back. If that needs a person, the hold becomes another one.
+        None if matches!(reason, Hold::AfterService { .. }) => Advice::default(),
         None if scenario.regions.is_some() => {
             let services = awaited_service(inputs, reason).into_iter().chain([&scenario.service]);
             Advice(services.flat_map(|service| advise(inputs, now, service).0).collect())

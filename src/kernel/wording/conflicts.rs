@@ -42,6 +42,7 @@ pub(crate) enum ConflictFact {
     ActiveLostData,
     MoveIsStuck,
     MoveIsStuckWithoutWayBack,
+    MoveStalls,
     TargetIsLost,
     BothAreLost,
     ActiveIsStandby,
@@ -127,6 +128,7 @@ impl fmt::Display for ConflictReport {
             ConflictFact::MoveIsStuckWithoutWayBack => {
                 format!("the database in {active} is down, and its clients cannot be moved to {other}")
             }
+            ConflictFact::MoveStalls => format!("it fails in {active}, and its move to {other} does not advance"),
             ConflictFact::ActiveIsStandby => {
                 format!("the database in the active region {active} is a standby and accepts no writes")
             }

@@ -222,7 +222,11 @@ pub(crate) fn conflict_report(
             (Database::Down, Database::Down) => ConflictFact::BothAreLost,
             (_, Database::Down) => ConflictFact::TargetIsLost,
             (Database::Down, _) => ConflictFact::MoveIsStuckWithoutWayBack,
-            _ => ConflictFact::MoveIsStuck,
+            (Database::Fenced, _) => ConflictFact::MoveIsStuck,
+            _ if member.current_move().is_some_and(|current| current.has_stopped_workloads) => {
+                ConflictFact::MoveIsStuck
+            }
+            _ => ConflictFact::MoveStalls,
         },
         Conflict::ActiveIsStandby => ConflictFact::ActiveIsStandby,
         Conflict::ActiveIsFenced => ConflictFact::ActiveIsFenced,

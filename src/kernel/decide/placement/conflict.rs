@@ -49,8 +49,14 @@ pub(super) fn conflict(member: &ServiceState, id: RegionId, action: Action) -> O
         };
         // Once the clients have been sent, the move finishes as long as its target is there.
         let may_not_finish = current.stage < MoveStage::Routed || region.database == Database::Down;
-        let needs_operator =
-            current.to == id && action == Action::Wait && has_stalled && may_not_finish && member.is_down();
+        // Just after a restart, nothing is known yet about the ways out.
+        let is_observed = region.database != Database::Unknown;
+        let needs_operator = is_observed
+            && current.to == id
+            && action == Action::Wait
+            && has_stalled
+            && may_not_finish
+            && member.is_down();
         return needs_operator.then_some(Conflict::MoveIsStuck);
     }
     match (member[ACTIVE].database, region.database) {

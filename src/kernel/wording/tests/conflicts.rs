@@ -23,6 +23,7 @@ fn every_conflict() {
         ActiveLostData,
         MoveIsStuck,
         MoveIsStuckWithoutWayBack,
+        MoveStalls,
         TargetIsLost,
         BothAreLost,
         ActiveIsStandby,
