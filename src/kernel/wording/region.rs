@@ -80,6 +80,7 @@ impl RegionFact<'_> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Addition<'a> {
     OthersAreDown(&'a [&'a str]),
+    OthersMayBeDown,
     OthersFollow,
     OthersMayHaveSome,
     WasTheLast,
@@ -89,6 +90,7 @@ impl Addition<'_> {
     pub(crate) fn after(self, subject: &str) -> String {
         let sentence = match self {
             Self::OthersAreDown(services) => &format!("Also down: {}", list_names(services.iter().copied())),
+            Self::OthersMayBeDown => "Other services may be down too: `failoverd services`",
             Self::OthersFollow => "The other services are reported together",
             Self::OthersMayHaveSome => "Other services may have some too: `failoverd services`",
             Self::WasTheLast => "It was the last that this alert waited for",

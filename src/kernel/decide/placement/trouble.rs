@@ -17,7 +17,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::decide::placement::conflict::Conflict;
-use crate::model::{AlertCause, AlertKey, IncidentId, MonoTime, Now, ProbeName, RegionName, RunId, StepName, WallTime};
+use crate::model::{
+    AlertCause, AlertKey, Importance, IncidentId, MonoTime, Notice, Now, ProbeName, RegionName, RunId, StepName,
+    WallTime,
+};
 
 /// The time that a difference must last before it counts, so that all probes have seen the change. An operator may
 /// also be in the middle of a move.
@@ -25,7 +28,7 @@ pub(crate) const MIN_DURATION: Duration = Duration::from_secs(10);
 /// The same while a failover is blocked. A region that has just returned may soon need no person.
 const MIN_DURATION_IN_OUTAGE: Duration = Duration::from_secs(30);
 /// An RTO of seconds must not make a page of each.
-const MIN_REMINDER_INTERVAL: Duration = Duration::from_secs(60);
+pub(crate) const MIN_REMINDER_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(crate) fn reminder_interval(rto: Duration) -> Duration {
     rto.max(MIN_REMINDER_INTERVAL)
@@ -37,8 +40,11 @@ pub(crate) fn reminder_key(about: impl Display, at: WallTime) -> AlertKey {
     AlertKey::new(AlertCause::Overdue, format_args!("{about}/reminder/{}", at.0))
 }
 
-pub(crate) fn is_reminder(key: &AlertKey) -> bool {
-    key.cause == AlertCause::Overdue && key.subject.split('/').rev().nth(1) == Some("reminder")
+/// The only other alert with that cause is the one of a late run.
+pub(crate) fn is_reminder(notice: &Notice) -> bool {
+    let key = notice.alert().key;
+    let is_of_run = notice.run.as_ref().is_some_and(|run| key == AlertKey::new(AlertCause::Overdue, run));
+    notice.importance == Importance::Page && key.cause == AlertCause::Overdue && !is_of_run
 }
 
 /// What people must know about a service. It has no amounts, which keep changing.

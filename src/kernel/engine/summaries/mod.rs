@@ -10,13 +10,16 @@ mod fencing;
 mod notices;
 mod outage;
 mod planned;
+mod reminders;
 mod returned;
 
 use self::fencing::Fences;
 use self::notices::{Inputs, muted};
 use self::outage::Outages;
 use self::planned::PlannedRuns;
+use self::reminders::Reminders;
 use self::returned::Returns;
+use crate::decide::placement::trouble::is_reminder;
 use crate::decide::regions::stored::only_lost_standby;
 use crate::journal::state::ledger::Ledger;
 use crate::model::{AlertCause, Notice, Now, Settings};
@@ -30,6 +33,7 @@ pub struct Summaries {
     returns: Returns,
     fences: Fences,
     planned: PlannedRuns,
+    reminders: Reminders,
 }
 
 impl Summaries {
@@ -47,6 +51,9 @@ impl Summaries {
         }
         if let Some(incident) = notice.incident.as_ref().and_then(|id| ledger.incidents.get(id)) {
             return self.outages.filter(inputs, incident, notice);
+        }
+        if is_reminder(&notice) {
+            return vec![self.reminders.filter(inputs, &scenario.service, notice)];
         }
         let run = notice.run.as_ref().and_then(|id| ledger.runs.get(id));
         let is_covered = match run {

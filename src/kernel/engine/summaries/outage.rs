@@ -79,7 +79,7 @@ impl Outages {
             // Whoever has approved it knows.
             NoticeKind::RunStarted if !is_shared && run.is_some_and(is_approved) => demoted(notice),
             _ if !is_shared => notice,
-            _ if is_page && is_reminder(&notice.alert().key) => outage.remind(inputs, incident, notice),
+            _ if is_reminder(&notice) => outage.remind(inputs, incident, notice),
             NoticeKind::RunStarted if outage.sent.contains_key(&topic) => muted(notice),
             NoticeKind::RunStarted => {
                 outage.sent.insert(topic, now);

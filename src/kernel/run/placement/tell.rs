@@ -297,7 +297,7 @@ fn report_conflict(
         let is_reminder = news == Some(News::StillDown) && was_recorded && !is_silenced;
         cx.effects.notify(if is_reminder { as_reminder(notice, now, case, told) } else { notice });
     }
-    told.note_report(trouble, news, is_silenced, now.mono);
+    told.note_report(trouble, news.filter(|_| !is_repeat), is_silenced, now.mono);
 }
 
 fn resolve_conflict(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>) {

@@ -13,6 +13,16 @@ fn alerts(case: &Case, text: &str) -> Vec<AlertKey> {
     pages.map(|page| page.alert().key).collect()
 }
 
+/// Returns the subjects of the pages that the daemon would send.
+fn summarized_pages(case: &Case) -> Vec<String> {
+    let (mut summaries, engine) = (Summaries::default(), case.engine());
+    let sent = case.notices().iter().flat_map(|notice| {
+        let now = Now { mono: MonoTime::ZERO + notice.at.since(WallTime(0)), wall: notice.at };
+        summaries.filter(engine.settings(), engine.ledger(), now, Notice::clone(notice))
+    });
+    sent.filter(|own| own.importance == Importance::Page).map(|own| own.subject).collect()
+}
+
 fn is_open(case: &Case, key: &AlertKey) -> bool {
     case.engine().open_alerts(case.history.player.now()).contains(key)
 }
@@ -50,6 +60,20 @@ fn a_conflict_that_keeps_customers_down_is_paged_again_under_a_new_key() {
 }
 
 #[test]
+fn conflicts_share_a_reminder_that_restarts_do_not_put_off() {
+    let mut case = Case::new(Setup { services: 2, mode: Mode::AlertOnly, ..Setup::default() });
+    case.given("traffic of shop is set to b");
+    case.given("traffic of store is set to b");
+    for _ in 0..3 {
+        case.run_for(RTO / 3 - 20);
+        case.given("daemon restarts");
+    }
+    case.run_for(120);
+    let reminders = summarized_pages(&case).into_iter().filter(|page| page.contains("Other services may be down"));
+    assert_eq!((case.pages("is down: traffic goes to b"), reminders.count()), (4, 1), "{}", case.trace());
+}
+
+#[test]
 fn a_database_that_cannot_write_is_paged_again() {
     let mut case = Case::new(Setup { mode: Mode::AlertOnly, database: "redis", ..Setup::default() });
     case.database(SHOP, A, "has a full disk");
@@ -63,12 +87,7 @@ fn a_region_has_one_reminder_that_names_all_and_mutes_no_news() {
     case.expect(RTO + 60, |case| case.pages("is still down") == 2);
     case.lose(A);
     case.expect(20, |case| case.pages("has got worse") > 0);
-    let (mut summaries, engine) = (Summaries::default(), case.engine());
-    let sent = case.notices().iter().flat_map(|notice| {
-        let now = Now { mono: MonoTime::ZERO + notice.at.since(WallTime(0)), wall: notice.at };
-        summaries.filter(engine.settings(), engine.ledger(), now, Notice::clone(notice))
-    });
-    let pages: Vec<String> = sent.filter(|own| own.importance == Importance::Page).map(|own| own.subject).collect();
+    let pages = summarized_pages(&case);
     let count = |text| pages.iter().filter(|page| page.contains(text)).count();
     assert_eq!([count("is still down"), count("Also down: shop"), count("has got worse")], [1, 1, 1], "{pages:#?}");
 }
