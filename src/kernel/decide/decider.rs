@@ -9,8 +9,8 @@ use std::time::Duration;
 use rustc_hash::FxHashMap;
 
 use crate::decide::approval::pending::DueRequest;
+use crate::decide::placement::alert_state::Notified;
 use crate::decide::placement::decided::DecidedUnits;
-use crate::decide::placement::trouble::Told;
 use crate::decide::state::ScenarioState;
 use crate::journal::state::ledger::Ledger;
 use crate::model::indexes::ScenarioIndex;
@@ -56,7 +56,7 @@ pub(crate) struct Decider {
     units: Units,
     pub(super) decided: RefCell<DecidedUnits>,
     /// What the pages have said about each service that is not at rest.
-    pub(crate) told: BTreeMap<ServiceName, Told>,
+    pub(crate) notified: BTreeMap<ServiceName, Notified>,
     /// True if a service has `after`.
     pub(super) has_dependencies: bool,
     /// The results of `time_for_dependents`, and the time for which they were computed.
@@ -84,7 +84,7 @@ impl Decider {
             parts: Parts::new(&settings),
             units: Units::default(),
             decided: RefCell::default(),
-            told: BTreeMap::new(),
+            notified: BTreeMap::new(),
             has_dependencies: has_dependencies(&settings),
             times_for_dependents: RefCell::default(),
             have_roles_changed: false,
@@ -105,7 +105,7 @@ impl Decider {
         self.services = ServiceIndex::new(&settings);
         self.severity_ranks = rank_severities(&settings);
         self.directions = index_directions(&settings);
-        self.told.retain(|service, _| self.directions.contains_key(service));
+        self.notified.retain(|service, _| self.directions.contains_key(service));
         self.parts = Parts::new(&settings);
         self.has_dependencies = has_dependencies(&settings);
         self.scenarios = carry_over(&self.settings, &settings, std::mem::take(&mut self.scenarios));
@@ -117,7 +117,7 @@ impl Decider {
     pub(crate) fn forget_decisions(&mut self) {
         self.scenarios.iter_mut().for_each(ScenarioState::forget_decisions);
         self.due_requests.clear();
-        self.told.clear();
+        self.notified.clear();
     }
 
     /// Restores the state that a checkpoint saved.

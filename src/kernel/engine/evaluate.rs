@@ -22,8 +22,8 @@ use crate::run::drills::schedule::run_scheduled_drills;
 use crate::run::drive::{drive, resume_drill};
 use crate::run::one_way::failback::fail_back_when_due;
 use crate::run::pace::set_paces;
+use crate::run::placement::paging::note_other_pages;
 use crate::run::placement::schedule::run_scheduled_switchovers;
-use crate::run::placement::tell::note_other_pages;
 use crate::run::resize::supervise::{may_resize_proceed, supervise_resizes};
 use crate::run::schedule::run_scheduled_plans;
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::placement::advice::alternatives;
+use crate::decide::placement::alert_state::{Deadline, Delay, Pace};
 use crate::decide::placement::observe::held_up::overrun_time;
-use crate::decide::placement::trouble::{Deadline, Delay, Pace};
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;
@@ -36,7 +36,7 @@ pub(crate) struct Timing {
     wake: Option<MonoTime>,
 }
 
-/// True if the run's delay is a part of the trouble of a service with several regions, which has one rule for its pages.
+/// True if the run's delay is a part of the alert state of a service with several regions, which has one rule for its pages.
 pub(crate) fn is_paged_by_placement(inputs: Inputs<'_>, run: &RunLedger) -> bool {
     let scenario = inputs.decider.scenario(&run.scenario);
     !inputs.status.is_standalone() && scenario.is_some_and(|own| own.regions.is_some() && own.service == run.service)

@@ -3,12 +3,12 @@
 //! ```text
 //! servers, traffic ─┐
 //!                   ├─→ situation ─→ choices ─→ decision ─→ work ─→ a record, or a run (run/placement)
-//! journal ──────────┘                   └─→ offers ─→ trouble ─→ a page, with advice
+//! journal ──────────┘                   └─→ offers ─→ alert state ─→ a page, with advice
 //! ```
 //!
 //! Read `service_state`, `situation`, `choices`, `decision` with `ending`, `work` with `conflict`, and `offers` in that
 //! order. They are pure, and know no clock, probe or text, so `model_check` can search every history of a small world
-//! through them. `observe` builds what they read, `trouble` says when people are paged, and `advice` words what
+//! through them. `observe` builds what they read, `alert_state` says when people are paged, and `advice` words what
 //! `offers` has selected.
 //!
 //! A *unit* is the services that must move together, because they share a database or a name. Each is a *member* of it.
@@ -39,6 +39,7 @@
 pub(crate) mod action;
 mod adoption;
 pub(crate) mod advice;
+pub(crate) mod alert_state;
 pub(crate) mod amount;
 pub(crate) mod choices;
 pub(crate) mod conflict;
@@ -55,5 +56,4 @@ pub(crate) mod offers;
 pub(crate) mod record;
 pub(crate) mod service_state;
 pub(crate) mod situation;
-pub(crate) mod trouble;
 pub(crate) mod work;

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::placement::action::Action;
+use crate::decide::placement::alert_state::MIN_DURATION;
 use crate::decide::placement::decision::Relocation;
 use crate::decide::placement::observe::Assessment;
+use crate::decide::placement::observe::alert_state::{is_adoptable, is_being_set_right};
 use crate::decide::placement::observe::control::{take_control, unknown_epoch};
 use crate::decide::placement::observe::evidence::traffic_probes;
 use crate::decide::placement::observe::moved::{found_elsewhere, is_announced};
-use crate::decide::placement::observe::trouble::{is_adoptable, is_being_set_right};
 use crate::decide::placement::service_state::{ACTIVE, RegionId, Writes};
-use crate::decide::placement::trouble::MIN_DURATION;
 use crate::decide::placement::work::RequiredWork;
 use crate::decide::regions::stored::{active_directions, roles_after_move, store_roles, wake_at};
 use crate::decide::sizes::differences::compare_after_move;

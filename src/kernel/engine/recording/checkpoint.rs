@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::decide::downtime::Downtime;
-use crate::decide::placement::trouble::Told;
+use crate::decide::placement::alert_state::Notified;
 use crate::decide::state::ScenarioState;
 use crate::detect::detector::Detector;
 use crate::detect::monitor::MonitorState;
@@ -94,7 +94,7 @@ struct VolatileState {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     hanging_commits: BTreeMap<ProbeName, HangingCommits>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    told: BTreeMap<ServiceName, Told>,
+    notified: BTreeMap<ServiceName, Notified>,
     #[serde(default, skip_serializing_if = "Orders::is_empty")]
     unrecorded_orders: Orders,
     #[serde(default, skip_serializing_if = "WaitingMoves::is_empty")]
@@ -276,7 +276,7 @@ impl Engine {
             shutting_down: self.status.is_shutting_down(),
             reminders: self.notifier.reminders().clone(),
             hanging_commits: self.notifier.hanging_commits.clone(),
-            told: decider.told.clone(),
+            notified: decider.notified.clone(),
             unrecorded_orders: self.journal.unrecorded_orders.clone(),
             waiting_moves: self.runs.waiting.clone(),
             databases_visited_at: self.databases_visited_at,
@@ -330,7 +330,7 @@ impl Engine {
         engine.decider.restore(states, saved.orphans);
         engine.notifier.restore(notices, saved.reminders, saved.notification_schedule);
         engine.notifier.hanging_commits = saved.hanging_commits;
-        engine.decider.told = saved.told;
+        engine.decider.notified = saved.notified;
         let monitor = &mut engine.monitor;
         let VolatileState { detectors, peers, last_ballots, started, tilt_until, .. } = saved;
         monitor.restore(MonitorState { detectors, peers, last_ballots, started, tilt_until });

@@ -19,7 +19,7 @@ use self::outage::Outages;
 use self::planned::PlannedRuns;
 use self::reminders::Reminders;
 use self::returned::Returns;
-use crate::decide::placement::trouble::is_reminder;
+use crate::decide::placement::alert_state::is_reminder;
 use crate::decide::regions::stored::only_lost_standby;
 use crate::journal::state::ledger::Ledger;
 use crate::model::{AlertCause, Notice, Now, Settings};

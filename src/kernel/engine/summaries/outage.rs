@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::notices::{Inputs, body, demoted, muted};
-use crate::decide::placement::trouble::{is_reminder, reminder_interval};
+use crate::decide::placement::alert_state::{is_reminder, reminder_interval};
 use crate::decide::regions::stored::only_lost_standby;
 use crate::journal::lookup::Group;
 use crate::journal::queries::{event_incidents, is_explained};

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::notices::{Inputs, muted};
-use crate::decide::placement::trouble::MIN_REMINDER_INTERVAL;
+use crate::decide::placement::alert_state::MIN_REMINDER_INTERVAL;
 use crate::model::{MonoTime, Notice, RouteName, ServiceName};
 use crate::wording::Addition;
 

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use crate::decide::condition::is_dormant;
 use crate::decide::confirm::MIN_UNKNOWN_DURATION;
 use crate::decide::context::Inputs;
-use crate::decide::placement::trouble::reminder_key;
+use crate::decide::placement::alert_state::reminder_key;
 use crate::decide::replication::two_primaries::split_pairs;
 use crate::engine::probe_down::may_have_down_probe;
 use crate::journal::state::incident::Incident;
@@ -26,8 +26,11 @@ pub(crate) fn open_alerts(inputs: Inputs<'_>, now: Now) -> BTreeSet<AlertKey> {
         }
     }
     open.extend(inputs.notifier.hanging_commits.keys().map(AlertKey::of_hanging_commits));
-    let of_services =
-        inputs.decider.told.iter().filter_map(|(service, told)| Some(reminder_key(service, told.reminded_at?)));
+    let of_services = inputs
+        .decider
+        .notified
+        .iter()
+        .filter_map(|(service, notified)| Some(reminder_key(service, notified.reminded_at?)));
     let of_commits =
         inputs.notifier.hanging_commits.iter().filter_map(|(probe, own)| Some(reminder_key(probe, own.reminded_at?)));
     open.extend(of_services.chain(of_commits));

@@ -1,12 +1,12 @@
 //! Starts and ends the runs that the decision about a service calls for.
 
 use crate::decide::placement::action::Action;
+use crate::decide::placement::alert_state::MIN_DURATION;
 use crate::decide::placement::ending::Ending;
 use crate::decide::placement::observe::Assessment;
+use crate::decide::placement::observe::alert_state::is_being_set_right;
 use crate::decide::placement::observe::evidence::evidence;
-use crate::decide::placement::observe::trouble::is_being_set_right;
 use crate::decide::placement::service_state::{ACTIVE, Run};
-use crate::decide::placement::trouble::MIN_DURATION;
 use crate::decide::placement::work::RequiredWork;
 use crate::decide::regions::lapse::ask_again;
 use crate::decide::regions::stored::wake_at;

@@ -3,6 +3,7 @@
 mod act;
 pub(crate) mod ending;
 pub(crate) mod outcome;
+pub(crate) mod paging;
 mod processes;
 pub(crate) mod reinstate;
 pub(crate) mod reprotect;
@@ -10,5 +11,4 @@ pub(crate) mod schedule;
 pub(crate) mod supervise;
 pub(crate) mod switchover;
 pub(crate) mod take_part;
-pub(crate) mod tell;
 pub(crate) mod unit_return;

@@ -16,8 +16,8 @@ use crate::decide::regions::stored::{Direction, active_directions, wake_at};
 use crate::model::{Now, Settings};
 use crate::run::context::RunContext;
 use crate::run::placement::act::act;
+use crate::run::placement::paging::page_if_due;
 use crate::run::placement::take_part::take_part;
-use crate::run::placement::tell::tell;
 use crate::run::placement::unit_return::take_part_in_return;
 
 /// The interval at which the probe results that follow a run are read. An unchanged result causes no evaluation.
@@ -44,7 +44,7 @@ pub(crate) fn supervise(cx: &mut RunContext<'_>, now: Now, direction: Direction<
         && (keep_watching(&mut cx.decide_context(), now, direction) || !is_in_order)
 }
 
-/// Records the evidence, builds the situation, decides, tells and acts. Returns true if the service is in order.
+/// Records the evidence, builds the situation, decides, pages and acts. Returns true if the service is in order.
 ///
 /// People are told first, so that they hear what is wrong before they hear of the run that sets it right.
 fn reconcile(cx: &mut RunContext<'_>, now: Now, directions: &[Direction<'_>]) -> bool {
@@ -54,7 +54,7 @@ fn reconcile(cx: &mut RunContext<'_>, now: Now, directions: &[Direction<'_>]) ->
     record_findings(&mut cx.decide_context(), now, &assessment, &work);
     // If a move by hand has been adopted, the next evaluation starts from the new region.
     if directions[0].is_active(cx.journal.ledger()) {
-        tell(cx, now, &assessment, &work);
+        page_if_due(cx, now, &assessment, &work);
         act(cx, now, &assessment, &work);
     }
     work.action == Action::Stay && assessment.member.outage.is_none()
@@ -83,7 +83,7 @@ fn keep_watching(cx: &mut DecideContext<'_>, now: Now, direction: Direction<'_>)
     request_reports(cx, now, direction);
     let (service, observed) = (direction.service(), evidence(cx.inputs(), now, direction));
     let awaits_traffic = cx.decider.state(direction.index).differs_since.is_some()
-        || cx.decider.told.get(service).is_some_and(|told| told.differs_since.is_some())
+        || cx.decider.notified.get(service).is_some_and(|notified| notified.differs_since.is_some())
         || (direction.pending(cx.journal.ledger()).is_some() && observed.target.answers());
     let is_traffic_unknown = [observed.source_traffic, observed.target_traffic].contains(&Traffic::Unknown);
     if observed.awaits_results || (awaits_traffic && is_traffic_unknown) {

@@ -3,6 +3,7 @@
 //! The readers of a service's probes, `Observed` and `Names`, are private to this folder. What decides, acts and tells
 //! gets plain values: the `Assessment`, and the `Evidence` of a direction.
 
+pub(crate) mod alert_state;
 pub(crate) mod circumstances;
 pub(crate) mod control;
 pub(crate) mod delays;
@@ -26,7 +27,6 @@ pub(crate) mod shared_servers;
 pub(crate) mod standby;
 mod standing;
 pub(crate) mod track;
-pub(crate) mod trouble;
 pub(crate) mod worsening;
 pub(crate) mod writers;
 mod writes;

@@ -2,6 +2,7 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::placement::action::Action;
+use crate::decide::placement::alert_state::{AlertState, Damage, Delay, Fault, Hindrance, WayOut};
 use crate::decide::placement::conflict::Conflict;
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::circumstances::circumstances;
@@ -13,7 +14,6 @@ use crate::decide::placement::offers::{Serving, WayToStay, objection_to_retry, o
 use crate::decide::placement::service_state::{
     ACTIVE, Answer, Application, Database, Fitness, MoveStage, OutageStage, RegionId, Run, Traffic, Writes,
 };
-use crate::decide::placement::trouble::{Damage, Delay, Fault, Hindrance, Trouble, WayOut};
 use crate::decide::placement::work::{RequiredWork, is_rejoin_way_out};
 use crate::decide::regions::stored::open_incident;
 use crate::model::{Now, PolicyDecision, Symptom, Truth};
@@ -43,13 +43,13 @@ pub(crate) fn is_being_set_right(inputs: Inputs<'_>, assessment: &Assessment<'_>
 }
 
 /// Its ways out are read only if the service needs a person, because that takes time. [`ways_out`] has them otherwise.
-pub(crate) fn observe_trouble(
+pub(crate) fn observe_alert_state(
     inputs: Inputs<'_>,
     now: Now,
     assessment: &Assessment<'_>,
     conflict: Option<(Conflict, RegionId)>,
     delay: Option<Delay>,
-) -> Trouble {
+) -> AlertState {
     let (member, directions) = (&assessment.member, &assessment.directions);
     let incident = open_incident(inputs, directions);
     let is_attempt = match member.run {
@@ -74,7 +74,7 @@ pub(crate) fn observe_trouble(
         && member[ACTIVE].database != Database::Fenced;
     // An incident whose whole condition is unknown has a page of its own.
     let is_condition_met = incident.is_some_and(|(owner, _)| inputs.decider.state(owner.index).truth == Truth::True);
-    Trouble {
+    AlertState {
         incident: incident.map(|(_, incident)| incident.id.clone()),
         attempt: inputs.ledger.active_run_of(assessment.service()).filter(|_| is_attempt).map(|run| run.id.clone()),
         damage: damage(inputs, now, assessment),

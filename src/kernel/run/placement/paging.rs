@@ -1,4 +1,4 @@
-//! Sends the pages that the rule in `decide::placement::trouble` calls for.
+//! Sends the pages that the rule in `decide::placement::alert_state` calls for.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -8,14 +8,16 @@ use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::decision::{decide, next_step};
 use crate::decide::placement::action::Action;
 use crate::decide::placement::advice::{conflict_report, with_outage};
+use crate::decide::placement::alert_state::{AlertState, Hindrance, Notified, Pace, PageReason, reminder_key};
 use crate::decide::placement::conflict::{Conflict, breaks_silence};
+use crate::decide::placement::observe::alert_state::{
+    is_being_set_right, observe_alert_state, reportable_conflict, ways_out,
+};
 use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::observe::servers::awaits_any_result;
-use crate::decide::placement::observe::trouble::{is_being_set_right, observe_trouble, reportable_conflict, ways_out};
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::record::probe_traffic;
 use crate::decide::placement::service_state::{ACTIVE, Database, RegionId};
-use crate::decide::placement::trouble::{Hindrance, News, Pace, Told, Trouble, reminder_key};
 use crate::decide::placement::work::RequiredWork;
 use crate::decide::regions::stored::{Direction, open_incident, store_roles, wake_at};
 use crate::journal::state::incident::Incident;
@@ -42,10 +44,10 @@ const TIME_TO_END_RUN: Duration = Duration::from_secs(1);
 /// The key under which a standby that has clients is announced once.
 const SERVING_STANDBY: &str = "serving_standby";
 
-/// A trouble, with what its page is worded from.
+/// A state, with what its page is worded from.
 struct Case<'a> {
     assessment: &'a Assessment<'a>,
-    trouble: Trouble,
+    state: AlertState,
     conflict: Option<(Conflict, RegionId)>,
     timing: Option<Timing>,
 }
@@ -57,7 +59,7 @@ impl<'a> Case<'a> {
         let timing = run.and_then(|run| timing(cx, now, cx.runs.driver(&run.id)?));
         let conflict = reportable_conflict(inputs, now, assessment, work);
         let delay = timing.as_ref().map(|timing| timing.delay.clone());
-        Self { assessment, trouble: observe_trouble(inputs, now, assessment, conflict, delay), conflict, timing }
+        Self { assessment, state: observe_alert_state(inputs, now, assessment, conflict, delay), conflict, timing }
     }
 
     fn first(&self) -> Direction<'a> {
@@ -71,20 +73,20 @@ impl<'a> Case<'a> {
     }
 
     /// Returns what people were told. The caller puts it back.
-    fn take_told(&self, cx: &mut RunContext<'_>, now: Now) -> Told {
+    fn take_notified(&self, cx: &mut RunContext<'_>, now: Now) -> Notified {
         let service = self.assessment.service();
-        let mut told = cx.decider.told.remove(service).unwrap_or_default();
-        told.follow(&self.trouble, open_conflict(cx.inputs(), service).is_some(), now.mono);
-        told
+        let mut notified = cx.decider.notified.remove(service).unwrap_or_default();
+        notified.follow(&self.state, open_conflict(cx.inputs(), service).is_some(), now.mono);
+        notified
     }
 
-    /// Returns its trouble with the commands that a page has now, also if the service needs no person.
-    fn with_ways_out(&self, inputs: Inputs<'_>, now: Now) -> Trouble {
-        Trouble { ways_out: ways_out(inputs, now, self.assessment, self.conflict), ..self.trouble.clone() }
+    /// Returns its state with the commands that a page has now, also if the service needs no person.
+    fn with_ways_out(&self, inputs: Inputs<'_>, now: Now) -> AlertState {
+        AlertState { ways_out: ways_out(inputs, now, self.assessment, self.conflict), ..self.state.clone() }
     }
 }
 
-pub(super) fn tell(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, work: &RequiredWork) {
+pub(super) fn page_if_due(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, work: &RequiredWork) {
     let (service, member) = (assessment.service(), &assessment.member);
     if work.action == Action::Stay && !is_being_set_right(cx.inputs(), assessment) {
         resolve_conflict(&mut cx.decide_context(), now, assessment);
@@ -95,49 +97,49 @@ pub(super) fn tell(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_
         && member.run.is_none()
         && open_incident(cx.inputs(), &assessment.directions).is_none();
     if is_at_rest {
-        cx.decider.told.remove(service);
+        cx.decider.notified.remove(service);
         return;
     }
     let case = Case::observe(cx, now, assessment, work);
-    let mut told = case.take_told(cx, now);
-    apply_rule(cx, now, &case, &mut told, work.action);
-    cx.decider.told.insert(service.clone(), told);
+    let mut notified = case.take_notified(cx, now);
+    apply_rule(cx, now, &case, &mut notified, work.action);
+    cx.decider.notified.insert(service.clone(), notified);
 }
 
-fn apply_rule(cx: &mut RunContext<'_>, now: Now, case: &Case<'_>, told: &mut Told, action: Action) {
-    let trouble = &case.trouble;
-    inherit_blocked_failover(cx.inputs(), case, told);
-    let news = told.news(trouble, case.is_silenced(cx.inputs()));
+fn apply_rule(cx: &mut RunContext<'_>, now: Now, case: &Case<'_>, notified: &mut Notified, action: Action) {
+    let state = &case.state;
+    inherit_blocked_failover(cx.inputs(), case, notified);
+    let page_reason = notified.page_reason(state, case.is_silenced(cx.inputs()));
     // The new incident of a refusal that has lapsed pages by itself.
-    let is_still_down = news.is_none() && action != Action::AskAgain && is_reminder_due(cx, now, case, told);
-    let news = news.or(is_still_down.then_some(News::StillDown));
-    if news.is_none() && !told.is_conflict_outdated(trouble) {
-        told.differs_since = None;
+    let is_still_down = page_reason.is_none() && action != Action::AskAgain && is_reminder_due(cx, now, case, notified);
+    let page_reason = page_reason.or(is_still_down.then_some(PageReason::StillDown));
+    if page_reason.is_none() && !notified.is_conflict_outdated(state) {
+        notified.differs_since = None;
         return;
     }
     let duration = match action {
         // The end of the run has a page of its own.
-        Action::EndRun(_) => trouble.settles_in(news).max(TIME_TO_END_RUN),
-        _ => trouble.settles_in(news),
+        Action::EndRun(_) => state.settles_in(page_reason).max(TIME_TO_END_RUN),
+        _ => state.settles_in(page_reason),
     };
-    if !has_settled(&mut cx.decide_context(), now, case, told, duration) {
+    if !has_settled(&mut cx.decide_context(), now, case, notified, duration) {
         return;
     }
-    let is_about_state = match news {
-        None | Some(News::Worse | News::OtherCommand) => true,
+    let is_about_state = match page_reason {
+        None | Some(PageReason::Worse | PageReason::OtherCommand) => true,
         // The page about a run also names its step, and the commands for that. They are of no use without the target.
-        Some(News::StillDown) => {
+        Some(PageReason::StillDown) => {
             let member = &case.assessment.member;
             case.timing.is_none()
                 || member.current_move().is_some_and(|current| member[current.to].database == Database::Down)
         }
-        Some(News::NewFault | News::BlindSpot | News::MissedRto | News::SlowStep) => false,
+        Some(PageReason::NewFault | PageReason::BlindSpot | PageReason::MissedRto | PageReason::SlowStep) => false,
     };
-    match (news, case.conflict.filter(|_| is_about_state)) {
-        (_, Some(conflict)) => report_conflict(&mut cx.decide_context(), now, case, told, conflict, news),
-        (Some(news), None) => {
-            page(cx, now, case, told, news);
-            told.note_news(&case.with_ways_out(cx.inputs(), now), news, now.mono);
+    match (page_reason, case.conflict.filter(|_| is_about_state)) {
+        (_, Some(conflict)) => report_conflict(&mut cx.decide_context(), now, case, notified, conflict, page_reason),
+        (Some(page_reason), None) => {
+            page(cx, now, case, notified, page_reason);
+            notified.note_reason(&case.with_ways_out(cx.inputs(), now), page_reason, now.mono);
             // There may be further news.
             wake_at(&mut cx.decide_context(), case.first(), now.mono + Duration::from_millis(1));
         }
@@ -146,17 +148,17 @@ fn apply_rule(cx: &mut RunContext<'_>, now: Now, case: &Case<'_>, told: &mut Tol
 }
 
 /// The page of a guard may be that of an earlier process.
-fn inherit_blocked_failover(inputs: Inputs<'_>, case: &Case<'_>, told: &mut Told) {
+fn inherit_blocked_failover(inputs: Inputs<'_>, case: &Case<'_>, notified: &mut Notified) {
     let decision = open_incident(inputs, &case.assessment.directions).and_then(|(_, own)| own.policy_decision.as_ref());
-    if !told.has_advice()
-        && case.trouble.hindrance == Some(Hindrance::BlockedFailover)
+    if !notified.has_advice()
+        && case.state.hindrance == Some(Hindrance::BlockedFailover)
         && matches!(decision, Some(PolicyDecision::Hold(hold)) if hold.pages())
     {
-        told.note_state(&case.trouble, true);
+        notified.note_state(&case.state, true);
     }
 }
 
-fn is_reminder_due(cx: &mut RunContext<'_>, now: Now, case: &Case<'_>, told: &Told) -> bool {
+fn is_reminder_due(cx: &mut RunContext<'_>, now: Now, case: &Case<'_>, notified: &Notified) -> bool {
     let inputs = cx.inputs();
     let incident = open_incident(inputs, &case.assessment.directions).map(|(_, incident)| incident);
     let run = inputs.ledger.active_run_of(case.assessment.service());
@@ -173,7 +175,7 @@ fn is_reminder_due(cx: &mut RunContext<'_>, now: Now, case: &Case<'_>, told: &To
         let ended_at = inputs.ledger.newest_run_of(incident).and_then(|run| run.ended).map(|(_, at)| at);
         denied_at.max(ended_at).unwrap_or(incident.opened)
     });
-    let Some(due) = told.reminder_at(case.first().scenario.rto.get(), known_since, now) else { return false };
+    let Some(due) = notified.reminder_at(case.first().scenario.rto.get(), known_since, now) else { return false };
     has_come(&mut cx.decide_context(), now, case.first(), due)
 }
 
@@ -185,12 +187,18 @@ fn has_come(cx: &mut DecideContext<'_>, now: Now, direction: Direction<'_>, due:
     now.mono >= due
 }
 
-fn has_settled(cx: &mut DecideContext<'_>, now: Now, case: &Case<'_>, told: &mut Told, duration: Duration) -> bool {
+fn has_settled(
+    cx: &mut DecideContext<'_>,
+    now: Now,
+    case: &Case<'_>,
+    notified: &mut Notified,
+    duration: Duration,
+) -> bool {
     let assessment = case.assessment;
-    if told.differs_since.is_none() && case.trouble.conflict().is_some() {
+    if notified.differs_since.is_none() && case.state.conflict().is_some() {
         probe_traffic(cx, now, assessment);
     }
-    let mut due = *told.differs_since.get_or_insert(now.mono) + duration;
+    let mut due = *notified.differs_since.get_or_insert(now.mono) + duration;
     if let Some((Conflict::TwoWritable, region)) = case.conflict {
         // A primary that has only just returned has yet to show whether it serves.
         let failed_at = evidence(cx.inputs(), now, assessment.direction(region)).target_failed_at;
@@ -200,17 +208,19 @@ fn has_settled(cx: &mut DecideContext<'_>, now: Now, case: &Case<'_>, told: &mut
     let lacks_choices = case.conflict.is_some() && awaits_any_result(cx.inputs(), now, assessment.service());
     let has_settled = has_come(cx, now, case.first(), due) && !lacks_choices;
     if has_settled {
-        told.differs_since = None;
+        notified.differs_since = None;
     }
     has_settled
 }
 
 /// Pages about the outage or its run.
-fn page(cx: &mut RunContext<'_>, now: Now, case: &Case<'_>, told: &mut Told, news: News) {
-    let (inputs, trouble) = (cx.inputs(), &case.trouble);
+fn page(cx: &mut RunContext<'_>, now: Now, case: &Case<'_>, notified: &mut Notified, page_reason: PageReason) {
+    let (inputs, state) = (cx.inputs(), &case.state);
     let incident = open_incident(inputs, &case.assessment.directions);
-    let notice = match (news, &case.timing) {
-        (News::MissedRto | News::SlowStep | News::StillDown, Some(timing)) => late_page(cx, now, timing, news),
+    let notice = match (page_reason, &case.timing) {
+        (PageReason::MissedRto | PageReason::SlowStep | PageReason::StillDown, Some(timing)) => {
+            late_page(cx, now, timing, page_reason)
+        }
         _ => incident.and_then(|(owner, incident)| {
             let (scenario, region) = (owner.scenario, &owner.pair.from);
             let (decision, _) = decide(inputs, now, owner.index, scenario, incident);
@@ -219,9 +229,9 @@ fn page(cx: &mut RunContext<'_>, now: Now, case: &Case<'_>, told: &mut Told, new
                 return None;
             }
             let next = &next_step(inputs, now, scenario, &incident.id, &decision);
-            let fact = match news {
-                News::NewFault => OutageFact::Worse { faults: &trouble.new_faults, next },
-                News::BlindSpot => OutageFact::MayBeWorse { parts: &trouble.unobserved, next },
+            let fact = match page_reason {
+                PageReason::NewFault => OutageFact::Worse { faults: &state.new_faults, next },
+                PageReason::BlindSpot => OutageFact::MayBeWorse { parts: &state.unobserved, next },
                 _ => OutageFact::StillDown { region, next },
             };
             let (kind, subject) = (NoticeKind::Holding, fact.of(scenario));
@@ -230,18 +240,23 @@ fn page(cx: &mut RunContext<'_>, now: Now, case: &Case<'_>, told: &mut Told, new
         }),
     };
     if let Some(notice) = notice {
-        cx.effects.notify(if news == News::StillDown { as_reminder(notice, now, case, told) } else { notice });
+        cx.effects.notify(if page_reason == PageReason::StillDown {
+            as_reminder(notice, now, case, notified)
+        } else {
+            notice
+        });
     }
     if let Some(parts) = &mut cx.decider.state_mut(case.first().index).working_parts {
-        parts.retain(|probe| !trouble.new_faults.contains(probe));
+        parts.retain(|probe| !state.new_faults.contains(probe));
         cx.decider.invalidate_member(case.assessment.service());
     }
 }
 
-fn late_page(cx: &RunContext<'_>, now: Now, timing: &Timing, news: News) -> Option<Notice> {
+fn late_page(cx: &RunContext<'_>, now: Now, timing: &Timing, page_reason: PageReason) -> Option<Notice> {
     let (inputs, run) = (cx.inputs(), &timing.delay.run);
     let barriers = Barriers::new(inputs, now, cx.runs.drivers());
-    let subject = lateness_subject(inputs, now, cx.runs.driver(run)?, &barriers, timing, news == News::MissedRto);
+    let subject =
+        lateness_subject(inputs, now, cx.runs.driver(run)?, &barriers, timing, page_reason == PageReason::MissedRto);
     let subject = with_outage(inputs, now, inputs.ledger.runs.get(run)?, subject);
     Some(build_run_notice(inputs.for_notices(), now, NoticeKind::RunOverdue, Importance::Page, run, subject))
 }
@@ -252,8 +267,8 @@ fn with_own_alert(notice: Notice, now: Now, incident: &Incident) -> Notice {
     notice.with_alert(Alert::firing(key))
 }
 
-fn as_reminder(notice: Notice, now: Now, case: &Case<'_>, told: &mut Told) -> Notice {
-    told.reminded_at = Some(now.wall);
+fn as_reminder(notice: Notice, now: Now, case: &Case<'_>, notified: &mut Notified) -> Notice {
+    notified.reminded_at = Some(now.wall);
     notice.with_alert(Alert::firing(reminder_key(case.assessment.service(), now.wall)))
 }
 
@@ -267,21 +282,25 @@ fn report_conflict(
     cx: &mut DecideContext<'_>,
     now: Now,
     case: &Case<'_>,
-    told: &mut Told,
+    notified: &mut Notified,
     conflict: (Conflict, RegionId),
-    mut news: Option<News>,
+    mut page_reason: Option<PageReason>,
 ) {
-    let (inputs, service, trouble) = (cx.inputs(), case.assessment.service(), &case.trouble);
+    let (inputs, service, state) = (cx.inputs(), case.assessment.service(), &case.state);
     let (recorded, is_silenced) = (open_conflict(inputs, service), case.is_silenced(inputs));
-    if recorded.is_some() && trouble.conflict().is_some() && !told.knows_conflict() && news != Some(News::StillDown) {
-        told.inherit_conflict(trouble, case.assessment.name(ACTIVE), is_silenced);
-        news = told.news(trouble, is_silenced);
+    if recorded.is_some()
+        && state.conflict().is_some()
+        && !notified.knows_conflict()
+        && page_reason != Some(PageReason::StillDown)
+    {
+        notified.inherit_conflict(state, case.assessment.name(ACTIVE), is_silenced);
+        page_reason = notified.page_reason(state, is_silenced);
     }
     let was_recorded = recorded.is_some();
     let text = conflict_report(inputs, now, case.assessment, conflict).to_string();
-    let is_repeat = recorded == Some(&text) && matches!(news, None | Some(News::OtherCommand));
+    let is_repeat = recorded == Some(&text) && matches!(page_reason, None | Some(PageReason::OtherCommand));
     if !is_repeat {
-        let fact = match trouble.damage.is_down {
+        let fact = match state.damage.is_down {
             true => ServiceFact::DownInConflict { text: &text },
             false => ServiceFact::Conflict { text: &text },
         };
@@ -291,13 +310,13 @@ fn report_conflict(
             return;
         }
         let kind = if conflict.0 == Conflict::TwoWritable { NoticeKind::TwoPrimaries } else { NoticeKind::Protection };
-        let importance = if news.is_some() && !is_silenced { Importance::Page } else { Importance::Info };
+        let importance = if page_reason.is_some() && !is_silenced { Importance::Page } else { Importance::Info };
         let notice = cx.notice(now, kind, importance, None, subject);
         let notice = of_conflict(case.first(), notice, Alert::firing);
-        let is_reminder = news == Some(News::StillDown) && was_recorded && !is_silenced;
-        cx.effects.notify(if is_reminder { as_reminder(notice, now, case, told) } else { notice });
+        let is_reminder = page_reason == Some(PageReason::StillDown) && was_recorded && !is_silenced;
+        cx.effects.notify(if is_reminder { as_reminder(notice, now, case, notified) } else { notice });
     }
-    told.note_report(trouble, news.filter(|_| !is_repeat), is_silenced, now.mono);
+    notified.note_report(state, page_reason.filter(|_| !is_repeat), is_silenced, now.mono);
 }
 
 fn resolve_conflict(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>) {
@@ -316,7 +335,7 @@ fn of_conflict(first: Direction<'_>, notice: Notice, alert: fn(AlertKey) -> Aler
     notice.with_alert(alert(AlertKey::new(AlertCause::Conflict, first.service())))
 }
 
-/// Counts the pages that guards, requests and runs have sent in this evaluation as having told the trouble.
+/// Counts the pages that guards, requests and runs have sent in this evaluation as having reported the state.
 pub(crate) fn note_other_pages(cx: &mut RunContext<'_>, now: Now) {
     let mut paged = BTreeMap::<&ServiceName, bool>::new();
     for notice in cx.effects.notices().filter(|notice| notice.importance == Importance::Page) {
@@ -337,10 +356,10 @@ pub(crate) fn note_other_pages(cx: &mut RunContext<'_>, now: Now) {
     for (service, has_advice) in paged {
         let Some(assessment) = assess(cx.settings, cx.inputs(), now, service) else { continue };
         let case = Case::observe(cx, now, &assessment, &assessment.required_work());
-        let mut told = case.take_told(cx, now);
-        let trouble = if has_advice { case.with_ways_out(cx.inputs(), now) } else { case.trouble };
-        told.note_page(&trouble, has_advice, now.mono);
-        cx.decider.told.insert(service.clone(), told);
+        let mut notified = case.take_notified(cx, now);
+        let state = if has_advice { case.with_ways_out(cx.inputs(), now) } else { case.state };
+        notified.note_page(&state, has_advice, now.mono);
+        cx.decider.notified.insert(service.clone(), notified);
     }
 }
 

@@ -1,14 +1,14 @@
 //! The one rule that pages about a service with several regions: pages follow its state, and not events.
 //!
-//! A [`Trouble`] is all that people must know. A page goes out when that is worse than what they were last [`Told`], or
+//! An [`AlertState`] is all that people must know. A page goes out when that is worse than what they were last [`Notified`], or
 //! needs another command, and has settled. It goes out again after each RTO while customers are down.
 //!
 //! For example, east is lost and west is 40 s behind. The page about the blocked failover offers west with that loss.
 //! North then returns with all the writes, and without a healthy application. Nothing has got worse and the failover is
 //! still blocked, but the first command is now the one for north. So people are paged, once that has lasted for 30 s.
 //!
-//! A request for approval, a blocked failover and a stopped step have pages of their own. Each counts as having told the
-//! trouble of its moment, so this rule does not repeat it.
+//! A request for approval, a blocked failover and a stopped step have pages of their own. Each counts as having reported the
+//! state of its moment, so this rule does not repeat it.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -50,7 +50,7 @@ pub(crate) fn is_reminder(notice: &Notice) -> bool {
 /// What people must know about a service. It has no amounts, which keep changing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Trouble {
+pub(crate) struct AlertState {
     pub(crate) incident: Option<IncidentId>,
     /// The run that may end the outage.
     pub(crate) attempt: Option<RunId>,
@@ -154,7 +154,7 @@ pub(crate) enum WayOut {
 
 /// The reason for a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum News {
+pub(crate) enum PageReason {
     NewFault,
     BlindSpot,
     MissedRto,
@@ -164,7 +164,7 @@ pub(crate) enum News {
     StillDown,
 }
 
-impl Trouble {
+impl AlertState {
     pub(crate) fn conflict(&self) -> Option<(Conflict, &RegionName)> {
         match &self.hindrance {
             Some(Hindrance::Conflict(conflict, region)) => Some((*conflict, region)),
@@ -173,11 +173,18 @@ impl Trouble {
     }
 
     /// Returns the time for which a change must last before people hear of it.
-    pub(crate) fn settles_in(&self, news: Option<News>) -> Duration {
-        match (news, &self.hindrance) {
-            (Some(News::NewFault | News::BlindSpot | News::MissedRto | News::SlowStep | News::StillDown), _) => {
-                Duration::ZERO
-            }
+    pub(crate) fn settles_in(&self, page_reason: Option<PageReason>) -> Duration {
+        match (page_reason, &self.hindrance) {
+            (
+                Some(
+                    PageReason::NewFault
+                    | PageReason::BlindSpot
+                    | PageReason::MissedRto
+                    | PageReason::SlowStep
+                    | PageReason::StillDown,
+                ),
+                _,
+            ) => Duration::ZERO,
             (_, Some(Hindrance::Conflict(..))) => MIN_DURATION,
             (_, Some(Hindrance::BlockedFailover)) => MIN_DURATION_IN_OUTAGE,
             // A move counts as stuck only once that has lasted.
@@ -189,49 +196,50 @@ impl Trouble {
 /// What the pages about a service have said.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Told {
-    trouble: Trouble,
+pub(crate) struct Notified {
+    state: AlertState,
     /// True once a page about the incident has had commands.
     has_advice: bool,
     /// True if a maintenance window has kept the conflict from paging.
-    is_unheard: bool,
+    was_silenced: bool,
     /// The time since which this process has seen customers down.
     down_since: Option<MonoTime>,
     /// The time of its last page.
     paged_at: Option<MonoTime>,
     /// The time of the reminder whose alert is open.
     pub(crate) reminded_at: Option<WallTime>,
-    /// The time since which there has been something to tell.
+    /// The time since which there has been something to report.
     pub(crate) differs_since: Option<MonoTime>,
 }
 
-impl Told {
+impl Notified {
     /// The rule. `is_silenced` is true while a maintenance window keeps a conflict from paging.
-    pub(crate) fn news(&self, trouble: &Trouble, is_silenced: bool) -> Option<News> {
-        let told = &self.trouble;
-        let delays = trouble.delay.as_ref().zip(told.delay.as_ref());
-        if !trouble.new_faults.is_empty() {
-            Some(News::NewFault)
-        } else if !trouble.unobserved.is_empty() && told.unobserved.is_empty() {
-            Some(News::BlindSpot)
-        } else if delays.is_some_and(|(now, told)| (told.deadline, now.deadline) == (Deadline::Ahead, Deadline::Passed))
+    pub(crate) fn page_reason(&self, state: &AlertState, is_silenced: bool) -> Option<PageReason> {
+        let notified = &self.state;
+        let delays = state.delay.as_ref().zip(notified.delay.as_ref());
+        if !state.new_faults.is_empty() {
+            Some(PageReason::NewFault)
+        } else if !state.unobserved.is_empty() && notified.unobserved.is_empty() {
+            Some(PageReason::BlindSpot)
+        } else if delays
+            .is_some_and(|(now, notified)| (notified.deadline, now.deadline) == (Deadline::Ahead, Deadline::Passed))
         {
-            Some(News::MissedRto)
-        } else if delays.is_some_and(|(now, told)| has_stalled_anew(now, told)) {
-            Some(News::SlowStep)
-        } else if !self.needs_person(trouble) {
+            Some(PageReason::MissedRto)
+        } else if delays.is_some_and(|(now, notified)| has_new_stall(now, notified)) {
+            Some(PageReason::SlowStep)
+        } else if !self.needs_person(state) {
             // The daemon is at work, or has asked for approval.
             None
-        } else if is_worse(trouble, told) || (self.is_unheard && !is_silenced) {
-            Some(News::Worse)
+        } else if is_worse(state, notified) || (self.was_silenced && !is_silenced) {
+            Some(PageReason::Worse)
         } else {
-            needs_other_command(trouble, told).then_some(News::OtherCommand)
+            needs_other_command(state, notified).then_some(PageReason::OtherCommand)
         }
     }
 
     /// The first page about a blocked failover is that of its guard.
-    fn needs_person(&self, trouble: &Trouble) -> bool {
-        trouble.hindrance.as_ref().is_some_and(|own| *own != Hindrance::BlockedFailover || self.has_advice)
+    fn needs_person(&self, state: &AlertState) -> bool {
+        state.hindrance.as_ref().is_some_and(|own| *own != Hindrance::BlockedFailover || self.has_advice)
     }
 
     /// Returns the time at which people are paged again without news. `known_since` is the time of the incident, or of the
@@ -253,16 +261,16 @@ impl Told {
     }
 
     /// True if a conflict reads differently than when it was recorded, although that may be no news.
-    pub(crate) fn is_conflict_outdated(&self, trouble: &Trouble) -> bool {
-        let told = &self.trouble;
-        trouble.conflict().is_some()
-            && (trouble.hindrance != told.hindrance
-                || trouble.damage != told.damage
-                || (!trouble.ways_out.is_empty() && trouble.ways_out.first() != told.ways_out.first()))
+    pub(crate) fn is_conflict_outdated(&self, state: &AlertState) -> bool {
+        let notified = &self.state;
+        state.conflict().is_some()
+            && (state.hindrance != notified.hindrance
+                || state.damage != notified.damage
+                || (!state.ways_out.is_empty() && state.ways_out.first() != notified.ways_out.first()))
     }
 
     pub(crate) fn knows_conflict(&self) -> bool {
-        self.trouble.conflict().is_some()
+        self.state.conflict().is_some()
     }
 
     pub(crate) fn has_advice(&self) -> bool {
@@ -270,107 +278,113 @@ impl Told {
     }
 
     /// Takes in the changes that need no page, and forgets what belongs to an earlier incident, run or conflict.
-    pub(crate) fn follow(&mut self, trouble: &Trouble, has_open_conflict: bool, now: MonoTime) {
-        let told = &mut self.trouble;
-        if told.incident != trouble.incident {
-            (told.incident, told.unobserved, self.has_advice) = (trouble.incident.clone(), Vec::new(), false);
+    pub(crate) fn follow(&mut self, state: &AlertState, has_open_conflict: bool, now: MonoTime) {
+        let notified = &mut self.state;
+        if notified.incident != state.incident {
+            (notified.incident, notified.unobserved, self.has_advice) = (state.incident.clone(), Vec::new(), false);
         }
-        if told.attempt != trouble.attempt {
-            told.attempt.clone_from(&trouble.attempt);
+        if notified.attempt != state.attempt {
+            notified.attempt.clone_from(&state.attempt);
             // If the outage outlasts a new attempt, the other ways out are news again.
-            if told.attempt.is_some() && told.conflict().is_none() {
-                told.ways_out.clear();
+            if notified.attempt.is_some() && notified.conflict().is_none() {
+                notified.ways_out.clear();
             }
         }
         if !has_open_conflict {
-            (told.hindrance, self.is_unheard) = (None, false);
+            (notified.hindrance, self.was_silenced) = (None, false);
         }
-        match (&mut told.delay, &trouble.delay) {
-            (Some(told), Some(delay)) if told.run == delay.run => {
+        match (&mut notified.delay, &state.delay) {
+            (Some(notified), Some(delay)) if notified.run == delay.run => {
                 // While the RTO lasts, its end will page. After that, only this reports a run that stalls anew.
                 if delay.pace == Pace::WithinEstimate && delay.deadline != Deadline::Ahead {
-                    told.pace = delay.pace;
+                    notified.pace = delay.pace;
                 }
             }
             // A deadline that had passed before this process saw the run is no news.
-            (told, Some(delay)) => *told = Some(Delay { pace: Pace::Unknown, ..delay.clone() }),
+            (notified, Some(delay)) => *notified = Some(Delay { pace: Pace::Unknown, ..delay.clone() }),
             (_, None) => {}
         }
-        self.down_since = trouble.damage.is_down.then(|| self.down_since.unwrap_or(now));
-        self.reminded_at = self.reminded_at.filter(|_| trouble.damage.is_down);
+        self.down_since = state.damage.is_down.then(|| self.down_since.unwrap_or(now));
+        self.reminded_at = self.reminded_at.filter(|_| state.damage.is_down);
     }
 
     /// Notes a page about the outage or its run. Such a page says nothing about a conflict.
-    pub(crate) fn note_page(&mut self, trouble: &Trouble, has_advice: bool, now: MonoTime) {
+    pub(crate) fn note_page(&mut self, state: &AlertState, has_advice: bool, now: MonoTime) {
         self.paged_at = Some(now);
-        self.note_state(trouble, has_advice);
+        self.note_state(state, has_advice);
     }
 
     /// Notes what such a page has said, also if its time is not known.
-    pub(crate) fn note_state(&mut self, trouble: &Trouble, has_advice: bool) {
-        if trouble.conflict().is_some() {
+    pub(crate) fn note_state(&mut self, state: &AlertState, has_advice: bool) {
+        if state.conflict().is_some() {
             return;
         }
-        self.trouble.damage.clone_from(&trouble.damage);
+        self.state.damage.clone_from(&state.damage);
         if has_advice {
             self.has_advice = true;
-            self.trouble.ways_out.clone_from(&trouble.ways_out);
+            self.state.ways_out.clone_from(&state.ways_out);
         }
     }
 
     /// Notes a page of this rule about the outage or its run.
-    pub(crate) fn note_news(&mut self, trouble: &Trouble, news: News, now: MonoTime) {
-        self.note_page(trouble, true, now);
-        match news {
-            News::BlindSpot => self.trouble.unobserved.clone_from(&trouble.unobserved),
-            News::MissedRto | News::SlowStep => {
-                if let Some((told, delay)) = self.trouble.delay.as_mut().zip(trouble.delay.as_ref()) {
-                    told.deadline = delay.deadline;
+    pub(crate) fn note_reason(&mut self, state: &AlertState, page_reason: PageReason, now: MonoTime) {
+        self.note_page(state, true, now);
+        match page_reason {
+            PageReason::BlindSpot => self.state.unobserved.clone_from(&state.unobserved),
+            PageReason::MissedRto | PageReason::SlowStep => {
+                if let Some((notified, delay)) = self.state.delay.as_mut().zip(state.delay.as_ref()) {
+                    notified.deadline = delay.deadline;
                     if delay.pace >= Pace::Slow {
-                        (told.pace, told.step) = (delay.pace, delay.step.clone());
+                        (notified.pace, notified.step) = (delay.pace, delay.step.clone());
                     }
                 }
             }
-            News::NewFault | News::Worse | News::OtherCommand | News::StillDown => {}
+            PageReason::NewFault | PageReason::Worse | PageReason::OtherCommand | PageReason::StillDown => {}
         }
     }
 
     /// Notes the report of a conflict or a stuck move. `news` is `None` if it has paged nobody.
-    pub(crate) fn note_report(&mut self, trouble: &Trouble, news: Option<News>, is_silenced: bool, now: MonoTime) {
-        let told = &mut self.trouble;
-        (told.hindrance, told.damage) = (trouble.hindrance.clone(), trouble.damage.clone());
+    pub(crate) fn note_report(
+        &mut self,
+        state: &AlertState,
+        page_reason: Option<PageReason>,
+        is_silenced: bool,
+        now: MonoTime,
+    ) {
+        let notified = &mut self.state;
+        (notified.hindrance, notified.damage) = (state.hindrance.clone(), state.damage.clone());
         // A region may be unknown for a moment, and its command is no news when it is back.
-        if !trouble.ways_out.is_empty() || news.is_some() {
-            told.ways_out.clone_from(&trouble.ways_out);
+        if !state.ways_out.is_empty() || page_reason.is_some() {
+            notified.ways_out.clone_from(&state.ways_out);
         }
-        if news.is_some() {
-            (self.is_unheard, self.paged_at) = (is_silenced, Some(now));
+        if page_reason.is_some() {
+            (self.was_silenced, self.paged_at) = (is_silenced, Some(now));
         }
     }
 
     /// Takes over a conflict that an earlier process has recorded. It is not known which command that page had. Only one
     /// that leaves a working service where it is can be no news.
-    pub(crate) fn inherit_conflict(&mut self, trouble: &Trouble, active: &RegionName, is_silenced: bool) {
-        self.is_unheard = is_silenced;
-        let moves = matches!(trouble.ways_out.first(), Some(WayOut::FailOver { to, .. } | WayOut::TakeOver { to }) if to != active);
-        let told = &mut self.trouble;
-        (told.hindrance, told.damage) = (trouble.hindrance.clone(), trouble.damage.clone());
-        told.ways_out = if moves || trouble.damage.is_down { Vec::new() } else { trouble.ways_out.clone() };
+    pub(crate) fn inherit_conflict(&mut self, state: &AlertState, active: &RegionName, is_silenced: bool) {
+        self.was_silenced = is_silenced;
+        let moves = matches!(state.ways_out.first(), Some(WayOut::FailOver { to, .. } | WayOut::TakeOver { to }) if to != active);
+        let notified = &mut self.state;
+        (notified.hindrance, notified.damage) = (state.hindrance.clone(), state.damage.clone());
+        notified.ways_out = if moves || state.damage.is_down { Vec::new() } else { state.ways_out.clone() };
     }
 }
 
 /// Of the steps that are only slow, one page says enough. One that keeps failing needs a person of its own.
-fn has_stalled_anew(delay: &Delay, told: &Delay) -> bool {
+fn has_new_stall(delay: &Delay, notified: &Delay) -> bool {
     match delay.pace {
         Pace::Unknown | Pace::WithinEstimate => false,
-        Pace::Slow => told.pace < Pace::Slow,
-        Pace::Failing => told.pace < Pace::Slow || told.step != delay.step,
+        Pace::Slow => notified.pace < Pace::Slow,
+        Pace::Failing => notified.pace < Pace::Slow || notified.step != delay.step,
     }
 }
 
-fn is_worse(trouble: &Trouble, told: &Trouble) -> bool {
-    let (damage, earlier) = (&trouble.damage, &told.damage);
-    let has_new_conflict = match (trouble.conflict(), told.conflict()) {
+fn is_worse(state: &AlertState, notified: &AlertState) -> bool {
+    let (damage, earlier) = (&state.damage, &notified.damage);
+    let has_new_conflict = match (state.conflict(), notified.conflict()) {
         (None, _) => false,
         (Some(_), None) => true,
         // While customers are served, one that is less urgent can wait for whoever has read the first page.
@@ -384,11 +398,11 @@ fn is_worse(trouble: &Trouble, told: &Trouble) -> bool {
 }
 
 /// People run the first command. The only other one that they cannot do without is the one that discards a copy.
-fn needs_other_command(trouble: &Trouble, told: &Trouble) -> bool {
+fn needs_other_command(state: &AlertState, notified: &AlertState) -> bool {
     let discard = WayOut::Reprotect { discard: true };
-    let is_new = |first: &WayOut| *first != WayOut::RetryStep && told.ways_out.first() != Some(first);
-    trouble.ways_out.first().is_some_and(is_new)
-        || (trouble.ways_out.contains(&discard) && !told.ways_out.contains(&discard))
+    let is_new = |first: &WayOut| *first != WayOut::RetryStep && notified.ways_out.first() != Some(first);
+    state.ways_out.first().is_some_and(is_new)
+        || (state.ways_out.contains(&discard) && !notified.ways_out.contains(&discard))
 }
 
 #[cfg(test)]
@@ -405,92 +419,95 @@ mod tests {
         WayOut::FailOver { to: to.into(), accepts_loss: false }
     }
 
-    fn down(hindrance: Hindrance, ways_out: Vec<WayOut>) -> Trouble {
+    fn down(hindrance: Hindrance, ways_out: Vec<WayOut>) -> AlertState {
         let damage = Damage { is_down: true, ..Damage::default() };
-        Trouble { damage, hindrance: Some(hindrance), ways_out, ..Trouble::default() }
+        AlertState { damage, hindrance: Some(hindrance), ways_out, ..AlertState::default() }
     }
 
-    fn conflict(conflict: Conflict) -> Trouble {
+    fn conflict(conflict: Conflict) -> AlertState {
         let hindrance = Some(Hindrance::Conflict(conflict, "west".into()));
-        Trouble { hindrance, ways_out: vec![WayOut::Reprotect { discard: false }], ..Trouble::default() }
+        AlertState { hindrance, ways_out: vec![WayOut::Reprotect { discard: false }], ..AlertState::default() }
     }
 
-    fn after_page(trouble: &Trouble) -> Told {
-        let mut told = Told::default();
-        told.follow(trouble, false, at(0));
-        match trouble.conflict() {
-            Some(_) => told.note_report(trouble, Some(News::Worse), false, at(0)),
-            None => told.note_page(trouble, true, at(0)),
+    fn after_page(state: &AlertState) -> Notified {
+        let mut notified = Notified::default();
+        notified.follow(state, false, at(0));
+        match state.conflict() {
+            Some(_) => notified.note_report(state, Some(PageReason::Worse), false, at(0)),
+            None => notified.note_page(state, true, at(0)),
         }
-        told
+        notified
     }
 
     #[test]
     fn a_blocked_failover_pages_again_only_for_another_command() {
         let blocked = |ways_out| down(Hindrance::BlockedFailover, ways_out);
-        assert_eq!(Told::default().news(&blocked(vec![fail_over("west")]), false), None);
-        let told = after_page(&blocked(vec![fail_over("west")]));
-        assert_eq!(told.news(&blocked(vec![fail_over("west"), fail_over("north")]), false), None);
-        assert_eq!(told.news(&blocked(Vec::new()), false), None);
-        assert_eq!(told.news(&blocked(vec![fail_over("north")]), false), Some(News::OtherCommand));
+        assert_eq!(Notified::default().page_reason(&blocked(vec![fail_over("west")]), false), None);
+        let notified = after_page(&blocked(vec![fail_over("west")]));
+        assert_eq!(notified.page_reason(&blocked(vec![fail_over("west"), fail_over("north")]), false), None);
+        assert_eq!(notified.page_reason(&blocked(Vec::new()), false), None);
+        assert_eq!(notified.page_reason(&blocked(vec![fail_over("north")]), false), Some(PageReason::OtherCommand));
     }
 
     #[test]
     fn a_stuck_move_pages_when_it_is_worse_than_its_last_page() {
         let mut stuck = down(Hindrance::StuckMove, vec![WayOut::RetryStep, fail_over("east")]);
-        assert_eq!(Told::default().news(&stuck, false), Some(News::Worse));
-        let told = after_page(&stuck);
-        assert_eq!(told.news(&stuck, false), None);
+        assert_eq!(Notified::default().page_reason(&stuck, false), Some(PageReason::Worse));
+        let notified = after_page(&stuck);
+        assert_eq!(notified.page_reason(&stuck, false), None);
         stuck.damage.faults.insert(("east".into(), Fault::DatabaseIsDown));
-        assert_eq!(told.news(&stuck, false), Some(News::Worse));
+        assert_eq!(notified.page_reason(&stuck, false), Some(PageReason::Worse));
     }
 
     #[test]
     fn a_less_urgent_conflict_is_recorded_without_a_page() {
-        let told = after_page(&conflict(Conflict::TwoWritable));
+        let notified = after_page(&conflict(Conflict::TwoWritable));
         let milder = conflict(Conflict::TrafficUnknown);
-        assert_eq!((told.news(&milder, false), told.is_conflict_outdated(&milder)), (None, true));
-        assert_eq!(told.news(&conflict(Conflict::ActiveLostData), false), Some(News::Worse));
+        assert_eq!((notified.page_reason(&milder, false), notified.is_conflict_outdated(&milder)), (None, true));
+        assert_eq!(notified.page_reason(&conflict(Conflict::ActiveLostData), false), Some(PageReason::Worse));
     }
 
     #[test]
     fn a_conflict_that_a_window_has_silenced_pages_at_its_end() {
-        let (mut told, trouble) = (Told::default(), conflict(Conflict::TwoWritable));
-        told.note_report(&trouble, Some(News::Worse), true, at(0));
-        assert_eq!((told.news(&trouble, true), told.news(&trouble, false)), (None, Some(News::Worse)));
+        let (mut notified, state) = (Notified::default(), conflict(Conflict::TwoWritable));
+        notified.note_report(&state, Some(PageReason::Worse), true, at(0));
+        assert_eq!(
+            (notified.page_reason(&state, true), notified.page_reason(&state, false)),
+            (None, Some(PageReason::Worse))
+        );
     }
 
     #[test]
     fn a_late_run_pages_once_for_each_way_in_which_it_gets_worse() {
-        let mut told = Told::default();
-        let mut tell = |deadline, pace, step: &str| {
+        let mut notified = Notified::default();
+        let mut evaluate = |deadline, pace, step: &str| {
             let delay = Delay { run: "R-1".into(), deadline, pace, step: Some(step.into()) };
-            let trouble = Trouble { delay: Some(delay), ..Trouble::default() };
-            told.follow(&trouble, false, at(0));
-            told.news(&trouble, false).inspect(|news| told.note_news(&trouble, *news, at(0)))
+            let state = AlertState { delay: Some(delay), ..AlertState::default() };
+            notified.follow(&state, false, at(0));
+            notified.page_reason(&state, false).inspect(|page_reason| notified.note_reason(&state, *page_reason, at(0)))
         };
-        assert_eq!(tell(Deadline::Ahead, Pace::WithinEstimate, "fence"), None);
-        assert_eq!(tell(Deadline::Ahead, Pace::Slow, "fence"), Some(News::SlowStep));
-        assert_eq!(tell(Deadline::Ahead, Pace::Failing, "fence"), None);
-        assert_eq!(tell(Deadline::Ahead, Pace::WithinEstimate, "promote"), None);
-        assert_eq!(tell(Deadline::Ahead, Pace::Slow, "promote"), None);
-        assert_eq!(tell(Deadline::Ahead, Pace::Failing, "promote"), Some(News::SlowStep));
-        assert_eq!(tell(Deadline::Passed, Pace::Failing, "promote"), Some(News::MissedRto));
-        assert_eq!(tell(Deadline::Passed, Pace::WithinEstimate, "route"), None);
-        assert_eq!(tell(Deadline::Passed, Pace::Slow, "route"), Some(News::SlowStep));
+        assert_eq!(evaluate(Deadline::Ahead, Pace::WithinEstimate, "fence"), None);
+        assert_eq!(evaluate(Deadline::Ahead, Pace::Slow, "fence"), Some(PageReason::SlowStep));
+        assert_eq!(evaluate(Deadline::Ahead, Pace::Failing, "fence"), None);
+        assert_eq!(evaluate(Deadline::Ahead, Pace::WithinEstimate, "promote"), None);
+        assert_eq!(evaluate(Deadline::Ahead, Pace::Slow, "promote"), None);
+        assert_eq!(evaluate(Deadline::Ahead, Pace::Failing, "promote"), Some(PageReason::SlowStep));
+        assert_eq!(evaluate(Deadline::Passed, Pace::Failing, "promote"), Some(PageReason::MissedRto));
+        assert_eq!(evaluate(Deadline::Passed, Pace::WithinEstimate, "route"), None);
+        assert_eq!(evaluate(Deadline::Passed, Pace::Slow, "route"), Some(PageReason::SlowStep));
     }
 
     #[test]
     fn people_are_reminded_an_rto_after_the_last_page_or_answer() {
         let wall = |seconds: u64| WallTime(0) + Duration::from_secs(seconds);
         let now = Now { mono: at(100), wall: wall(1_100) };
-        let mut trouble = down(Hindrance::BlockedFailover, Vec::new());
-        let mut told = after_page(&trouble);
-        assert_eq!(told.reminder_at(RTO, None, now), Some(at(300)));
-        assert_eq!(told.reminder_at(RTO, Some(wall(1_040)), now), Some(at(340)));
-        assert_eq!(told.reminder_at(Duration::from_secs(5), None, now), Some(at(60)));
-        trouble.damage.is_down = false;
-        told.follow(&trouble, false, at(50));
-        assert_eq!(told.reminder_at(RTO, None, now), None);
+        let mut state = down(Hindrance::BlockedFailover, Vec::new());
+        let mut notified = after_page(&state);
+        assert_eq!(notified.reminder_at(RTO, None, now), Some(at(300)));
+        assert_eq!(notified.reminder_at(RTO, Some(wall(1_040)), now), Some(at(340)));
+        assert_eq!(notified.reminder_at(Duration::from_secs(5), None, now), Some(at(60)));
+        state.damage.is_down = false;
+        notified.follow(&state, false, at(50));
+        assert_eq!(notified.reminder_at(RTO, None, now), None);
     }
 }
