@@ -7,6 +7,7 @@ use super::delivery::notices::NoticeDispatcher;
 use super::delivery::open_alerts::OpenAlerts;
 use super::delivery::route::Route;
 use super::drill_guard::Production;
+use super::early_login::EarlyLogins;
 use super::executor::{CallResult, Executor, is_mutating};
 use super::pacing::Pacing;
 use super::probes;
@@ -65,6 +66,7 @@ pub(crate) struct EngineDriver {
     pacing: Pacing,
     vote_log: VoteLog,
     summaries: Summaries,
+    early_logins: EarlyLogins,
     /// A requested leadership transfer, performed once all earlier effects are executed.
     requested_transfer: Option<(Option<VantageId>, StepDownReason)>,
 }
@@ -80,6 +82,7 @@ impl EngineDriver {
             pacing: Pacing::new(Instant::now()),
             vote_log: VoteLog::default(),
             summaries: Summaries::default(),
+            early_logins: EarlyLogins::default(),
             requested_transfer: None,
         };
         driver.restore_alerts();
@@ -234,6 +237,7 @@ impl EngineDriver {
         let now = self.now();
         self.adapters.executor.reconcile_jobs(self.engine.ledger());
         self.adapters.executor.close_sessions(self.engine.ledger());
+        self.log_in_early();
         self.adapters.history.tick(now.wall);
         self.adapters.recording.tick(now, &self.engine);
         Ok(())
@@ -353,6 +357,9 @@ impl EngineDriver {
             self.adapters.executor.reconcile_jobs(self.engine.ledger());
             self.adapters.executor.close_sessions(self.engine.ledger());
         }
+        if records.iter().any(|record| matches!(record.entry, JournalEntry::IncidentOpened { .. })) {
+            self.log_in_early();
+        }
         if records.iter().any(judges_drill) {
             self.publish_verified_backups();
         }
@@ -364,6 +371,10 @@ impl EngineDriver {
             self.publish_status();
         }
         Ok(reply)
+    }
+
+    fn log_in_early(&mut self) {
+        self.early_logins.start_due(self.engine.settings(), self.engine.ledger(), &self.adapters.executor);
     }
 
     /// Writes records and notices in one transaction.

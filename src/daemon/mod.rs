@@ -12,6 +12,7 @@ mod commands;
 mod delivery;
 mod drill_guard;
 mod driver;
+mod early_login;
 mod error;
 mod event_loop;
 mod executor;

@@ -99,7 +99,7 @@ impl RequiredPermissions for MysqlPromote {
 }
 
 impl Parameters for MysqlPromote {
-    metadata!(measures = true);
+    metadata!(measures = true, keeps_session = true);
     metadata!(effect = EffectKind::Promote, works = true, estimate = HumanDuration::secs(5));
 
     fn service(&self) -> Option<String> {

@@ -26,6 +26,9 @@ pub(super) const NEWEST_EPOCH_QUERY: &str = "SELECT coalesce(max(substring(name 
 /// The prefix of the result that the server returns instead of making the change.
 const OVERTAKEN_PREFIX: &str = "overtaken by ";
 
+/// The result that the server returns instead of making the change, if the run's epoch is not there.
+const NOT_RECORDED: &str = "the epoch is not recorded";
+
 /// Maximum number of older epoch settings that are removed at once.
 const MAX_CLEANUP_EPOCHS: usize = 10;
 
@@ -102,6 +105,34 @@ impl StoredEpochs {
             }
             Err(failure) => Err(failure.into()),
         }
+    }
+
+    /// Like [`Self::replace`] and then [`EpochGuard::call_guarded`], in one round trip. The server evaluates `expression`
+    /// only if it finds the run's epoch, so the change is never made without it by mistake.
+    pub(crate) async fn replace_and_call(
+        self,
+        context: &ActionContext,
+        session: &Session,
+        expression: &str,
+        deadline: Instant,
+    ) -> ActionResult<(EpochGuard, String)> {
+        let guard = match self.check(context)? {
+            EpochGuard::Active => {
+                let if_recorded =
+                    format!("CASE WHEN newest = {} THEN ({expression})::text ELSE '{NOT_RECORDED}' END", context.epoch);
+                let (guard, result) = tokio::join!(
+                    self.replace(context, session, deadline),
+                    EpochGuard::Active.call_guarded(context, session, &if_recorded, deadline)
+                );
+                match result? {
+                    result if result == NOT_RECORDED => guard?,
+                    result => return Ok((EpochGuard::Active, result)),
+                }
+            }
+            unavailable @ EpochGuard::Unavailable(_) => unavailable,
+        };
+        let result = guard.call_guarded(context, session, expression, deadline).await?;
+        Ok((guard, result))
     }
 }
 

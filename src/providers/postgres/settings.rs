@@ -64,7 +64,7 @@ impl RequiredPermissions for PostgresPromote {
 }
 
 impl Parameters for PostgresPromote {
-    metadata!(effect = EffectKind::Promote, estimate = HumanDuration::secs(5));
+    metadata!(effect = EffectKind::Promote, estimate = HumanDuration::secs(5), keeps_session = true);
 
     fn service(&self) -> Option<String> {
         Some(self.service.clone().unwrap_or_else(|| "postgres".into()))

@@ -41,9 +41,18 @@ pub(super) struct FarDaemon {
 impl FarDaemon {
     /// Returns the URL by which it reaches the server of `url`.
     pub(super) async fn reach(&mut self, url: &str) -> Result<String> {
+        self.reach_in(url, ROUND_TRIP).await
+    }
+
+    pub(super) fn round_trips(&self) -> u32 {
+        self.counter.answered()
+    }
+
+    /// Like [`Self::reach`], at another distance.
+    pub(super) async fn reach_in(&mut self, url: &str, round_trip: Duration) -> Result<String> {
         let port = reqwest::Url::parse(url)?.port().context("a port")?;
         let proxy = Proxy::to_port(port).await?;
-        proxy.set_line(Line { round_trip: ROUND_TRIP, counter: Some(Arc::clone(&self.counter)) });
+        proxy.set_line(Line { round_trip, counter: Some(Arc::clone(&self.counter)) });
         let url = url.replace(&format!(":{port}"), &format!(":{}", proxy.port()));
         self.proxies.push(proxy);
         Ok(url)
@@ -99,6 +108,24 @@ async fn postgres_without_agent_pauses_for_no_login() -> Result<()> {
     Ok(())
 }
 
+/// The daemon observes the step while the outage is being confirmed, and the run takes that session.
+#[tokio::test(flavor = "multi_thread")]
+async fn postgres_is_promoted_in_two_round_trips_after_an_early_login() -> Result<()> {
+    let (mut daemon, primary) = (FarDaemon::default(), Postgres::primary(PgOptions::default()).await?);
+    let standby = primary.standby(StandbyOptions::default()).await?;
+    let [_, _, mut promote] = steps("postgres", "source", [primary.url(), daemon.reach(&standby.url()).await?]);
+    promote.context.authority = Arc::new(OneRun(CallState::start(Arc::default())));
+    let run = promote.context.run.take();
+    expect_not_done(promote.observe().await)?;
+    let before = daemon.round_trips();
+    promote.context.run = run;
+    promote.run().await?;
+    assert_eq!(daemon.counter.number_of("pg_promote(false)"), Some(before + 2));
+    let epochs = "SELECT count(*)::text FROM pg_file_settings WHERE name LIKE 'failoverd.epoch%'";
+    assert_eq!(fleet::servers::postgres::query(&standby.url(), epochs).await?.concat(), [Some("1".to_owned())]);
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn mysql_and_mariadb_pause_for_at_most_eight_round_trips() -> Result<()> {
     for product in [Product::Mariadb, Product::Mysql84] {
@@ -111,7 +138,7 @@ async fn mysql_and_mariadb_pause_for_at_most_eight_round_trips() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn redis_pauses_for_at_most_six_round_trips() -> Result<()> {
+async fn redis_pauses_for_at_most_four_round_trips() -> Result<()> {
     let (mut daemon, master) = (FarDaemon::default(), Redis::primary(RedisOptions::default()).await?);
     let replica = Redis::primary(RedisOptions::default()).await?;
     replica.call::<()>(&["REPLICAOF", "127.0.0.1", &master.port().to_string()]).await?;
@@ -121,6 +148,6 @@ async fn redis_pauses_for_at_most_six_round_trips() -> Result<()> {
     subscriber.subscribe("news").await?;
     let urls = [daemon.reach(&master.url()).await?, daemon.reach(&replica.url()).await?];
     let count = daemon.switch_over(steps("redis", "master", urls), Some("1000000"), "REPLICAOF").await?;
-    assert!(count <= 6, "{count}");
+    assert!(count <= 4, "{count}");
     Ok(())
 }

@@ -6,8 +6,8 @@ use serde_json::Value;
 
 use crate::postgres::actions::verify_write;
 use crate::postgres::client::{Session, resume};
-use crate::postgres::configuration::{alter_system, lines};
-use crate::postgres::epoch::StoredEpochs;
+use crate::postgres::configuration::{Configuration, alter_system, lines};
+use crate::postgres::epoch::{EpochGuard, StoredEpochs};
 use crate::postgres::manager::{RoleChange, check_unmanaged};
 use crate::postgres::replication::held::{HELD_SETTING, HeldPrimary, OWN_TIMELINES, is_on_own_timeline};
 use crate::postgres::replication::questions::ServerCheck;
@@ -35,6 +35,8 @@ struct ServerState {
     in_recovery: bool,
     /// A description of the state, for the journal.
     evidence: String,
+    /// True if a session or a command holds up its replay.
+    is_replay_blocked: bool,
     is_read_only: bool,
     names: StandbyNames,
     /// `None` also for a step that lifts no fence.
@@ -44,6 +46,13 @@ struct ServerState {
     held_setting: Option<String>,
 }
 
+/// All that a promotion reads before its first change.
+struct Inspection {
+    state: ServerState,
+    epochs: StoredEpochs,
+    configuration: Configuration,
+}
+
 /// A new value of `synchronous_standby_names`.
 enum NewNames<'a> {
     /// The one that the server would have without its fence.
@@ -51,6 +60,8 @@ enum NewNames<'a> {
     Given(&'a str),
 }
 
+/// It does not wait for the promotion: `verify` does that, and a prompt response keeps the outcome known.
+const PROMOTE: &str = "pg_promote(false)";
 const POSITIONS: &str = "SELECT format('received up to %s, replayed up to %s', \
     coalesce(pg_last_wal_receive_lsn()::text, 'nothing'), coalesce(pg_last_wal_replay_lsn()::text, 'nothing'))";
 
@@ -131,16 +142,17 @@ impl Promote {
             session.query_row(&held_setting, deadline),
             refused_wal::check_promotable(session, deadline),
         );
-        let in_recovery = in_recovery?;
+        let (in_recovery, blocker) = (in_recovery?, blocker.unwrap_or_default());
         let evidence = if in_recovery {
             unmanaged.and(promotable)?;
-            format!("in recovery; {}{}", positions?, blocker.unwrap_or_default())
+            format!("in recovery; {}{blocker}", positions?)
         } else {
             "not in recovery".into()
         };
         Ok(ServerState {
             in_recovery,
             evidence,
+            is_replay_blocked: !blocker.is_empty(),
             is_read_only: read_only? == "on",
             names: names?,
             held: held?,
@@ -157,6 +169,63 @@ impl Promote {
         );
         cluster?;
         Ok((state?, epochs?))
+    }
+
+    /// Like [`Self::inspect`], with the configuration files.
+    async fn inspect_for_change(&self, session: &Session, deadline: Instant) -> Result<Inspection, Failure> {
+        let ((state, epochs), configuration) =
+            tokio::try_join!(self.inspect(session, deadline), alter_system::read(session, deadline))?;
+        Ok(Inspection { state, epochs, configuration })
+    }
+
+    /// Records the epoch, and gives the server the settings of a primary that takes writes.
+    async fn change_settings(
+        &self,
+        context: &ActionContext,
+        session: &Session,
+        Inspection { state, epochs, mut configuration }: Inspection,
+        deadline: Instant,
+    ) -> ActionResult<EpochGuard> {
+        let guard = epochs.replace(context, session, deadline).await?;
+        if let Some(held) = state.held {
+            let sql = format!(
+                "SELECT concat_ws(' ', nullif(ltrim(current_setting('{OWN_TIMELINES}', true)), ''), {} + 1)",
+                held.timeline
+            );
+            configuration.set(lines::OWN_TIMELINES, &session.query_value(&sql, deadline).await?);
+        }
+        match self.names_to_set(&state) {
+            Some(NewNames::Unfenced) => state.names.lift(&mut configuration),
+            Some(NewNames::Given(names)) => state.names.change(&mut configuration, names),
+            None => {}
+        }
+        alter_system::save(context, session, &configuration, deadline).await?;
+        let permit = context.acquire_permit()?;
+        if self.has_fence_to_lift(&state) {
+            // Only now: if the names could not be written, the server must stay fenced.
+            let reset = format!("ALTER SYSTEM RESET {}", lines::READ_ONLY.name());
+            session.execute(permit, &reset, deadline).await.map_err(WriteFailure::preparatory)?;
+            guard.call_guarded(context, session, "pg_reload_conf()", deadline).await?;
+        } else {
+            // The server accepts no writes yet, so the settings have had no effect.
+            session.execute(permit, "SELECT pg_reload_conf()", deadline).await.map_err(WriteFailure::preparatory)?;
+        }
+        Ok(guard)
+    }
+
+    /// Reads the state, and whether the server has begun its timeline by leaving a hold.
+    async fn inspect_result(
+        &self,
+        session: &Session,
+        deadline: Instant,
+    ) -> Result<(ServerState, StoredEpochs, bool), Failure> {
+        // The timeline is read second, so that it is that of a server whose recovery has ended.
+        let on_own_timeline =
+            async { if self.params.lift_fence { is_on_own_timeline(session, deadline).await } else { Ok(false) } };
+        let (inspected, is_on_own_timeline) = tokio::join!(self.inspect(session, deadline), on_own_timeline);
+        let (state, epochs) = inspected?;
+        let is_on_own_timeline = !state.in_recovery && is_on_own_timeline?;
+        Ok((state, epochs, is_on_own_timeline))
     }
 }
 
@@ -200,90 +269,67 @@ impl TryAction for Promote {
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let deadline = call_deadline(context, READ_TIMEOUT);
         let session = self.connect(context, deadline).await?;
-        let (state, epochs) = self.inspect(&session, deadline).await?;
+        let inspection = self.inspect_for_change(&session, deadline).await?;
         context.keep(&self.params.url, session);
-        if !state.in_recovery && !self.has_fence_to_lift(&state) {
-            return Ok(Observed::Done { evidence: state.evidence });
+        let evidence = inspection.state.evidence.clone();
+        if !inspection.state.in_recovery && !self.has_fence_to_lift(&inspection.state) {
+            return Ok(Observed::Done { evidence });
         }
-        epochs.check(context)?;
-        Ok(Observed::NotDone { evidence: state.evidence, before: Value::Null })
+        inspection.epochs.check(context)?;
+        context.keep_observation(&self.params.url, inspection);
+        Ok(Observed::NotDone { evidence, before: Value::Null })
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
         let session = self.connect(context, deadline).await?;
-        let ((state, epochs), mut configuration) =
-            tokio::try_join!(self.inspect(&session, deadline), alter_system::read(&session, deadline))?;
-        let (in_recovery, is_fenced) = (state.in_recovery, self.has_fence_to_lift(&state));
-        if !in_recovery && !is_fenced {
-            return Err(Failure::retryable("not in recovery any more").into());
-        }
-        if !in_recovery {
+        let inspection = match context.take_observation(&self.params.url) {
+            Some(inspection) => inspection,
+            None => self.inspect_for_change(&session, deadline).await?,
+        };
+        let state = &inspection.state;
+        let (is_fenced, is_replay_blocked) = (self.has_fence_to_lift(state), state.is_replay_blocked);
+        if !state.in_recovery {
+            if !is_fenced {
+                return Err(Failure::retryable("not in recovery any more").into());
+            }
             check_unmanaged(&session, RoleChange::Promote, deadline).await?;
-        }
-        let guard = epochs.replace(context, &session, deadline).await?;
-        let names = self.names_to_set(&state);
-        let needs_reload = state.held.is_some() || names.is_some();
-        if let Some(held) = state.held {
-            let sql = format!(
-                "SELECT concat_ws(' ', nullif(ltrim(current_setting('{OWN_TIMELINES}', true)), ''), {} + 1)",
-                held.timeline
-            );
-            configuration.set(lines::OWN_TIMELINES, &session.query_value(&sql, deadline).await?);
-        }
-        match names {
-            Some(NewNames::Unfenced) => state.names.lift(&mut configuration),
-            Some(NewNames::Given(names)) => state.names.change(&mut configuration, names),
-            None => {}
-        }
-        alter_system::save(context, &session, &configuration, deadline).await?;
-        if needs_reload && !is_fenced {
-            let permit = context.acquire_permit()?;
-            // The server accepts no writes yet, so the settings have had no effect.
-            session.execute(permit, "SELECT pg_reload_conf()", deadline).await.map_err(WriteFailure::preparatory)?;
-        }
-        if is_fenced {
-            let permit = context.acquire_permit()?;
-            // Only now: if the names could not be written, the server must stay fenced.
-            let reset = format!("ALTER SYSTEM RESET {}", lines::READ_ONLY.name());
-            session.execute(permit, &reset, deadline).await.map_err(WriteFailure::preparatory)?;
-            guard.call_guarded(context, &session, "pg_reload_conf()", deadline).await?;
-        }
-        if !in_recovery {
+            let guard = self.change_settings(context, &session, inspection, deadline).await?;
             return Ok(Applied::Accepted { evidence: format!("its fence was lifted{}", guard.evidence_suffix()) });
         }
-        // Do not wait for the promotion: `verify` does that, and a prompt response keeps the outcome known.
-        if guard.call_guarded(context, &session, "pg_promote(false)", deadline).await? != "true" {
+        let (guard, answer) = if is_fenced || state.held.is_some() || self.names_to_set(state).is_some() {
+            let guard = self.change_settings(context, &session, inspection, deadline).await?;
+            let answer = guard.call_guarded(context, &session, PROMOTE, deadline).await?;
+            (guard, answer)
+        } else {
+            inspection.epochs.replace_and_call(context, &session, PROMOTE, deadline).await?
+        };
+        if answer != "true" {
             return Ok(Applied::Unknown { reason: "pg_promote answered false".into() });
         }
+        let mut evidence = "PostgreSQL accepted the promotion".to_owned();
         // Without a permit no session is terminated, but the promotion is already under way.
-        let terminated = match standby::terminate_blockers(context, &session, deadline).await.unwrap_or_default() {
-            0 => String::new(),
-            terminated => format!("; {terminated} sessions that held up its replay were ended"),
-        };
+        if is_replay_blocked && let Ok(count @ 1..) = standby::terminate_blockers(context, &session, deadline).await {
+            evidence += &format!("; {count} sessions that held up its replay were ended");
+        }
         context.keep(&self.params.url, session);
-        Ok(Applied::Accepted {
-            evidence: format!("PostgreSQL accepted the promotion{terminated}{}", guard.evidence_suffix()),
-        })
+        Ok(Applied::Accepted { evidence: evidence + &guard.evidence_suffix() })
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         let deadline = call_deadline(context, READ_TIMEOUT);
         let session = self.connect(context, deadline).await?;
-        // The timeline is read second, so that it is that of a server whose recovery has ended.
-        let on_own_timeline =
-            async { if self.params.lift_fence { is_on_own_timeline(&session, deadline).await } else { Ok(false) } };
-        let (inspected, is_on_own_timeline) = tokio::join!(self.inspect(&session, deadline), on_own_timeline);
-        let (state, epochs) = inspected?;
+        let (mut state, epochs, mut is_on_own_timeline) = self.inspect_result(&session, deadline).await?;
+        // A long backlog can meet a query at any time. This also waits for the end of the recovery.
+        if state.in_recovery && epochs.check(context).is_ok() {
+            let _needs_permit = standby::terminate_blockers(context, &session, deadline).await;
+            (state, _, is_on_own_timeline) = self.inspect_result(&session, deadline).await?;
+        }
         if state.in_recovery {
-            // A long backlog can meet a query at any time.
-            if epochs.check(context).is_ok() {
-                let _needs_permit = standby::terminate_blockers(context, &session, deadline).await;
-            }
             context.keep(&self.params.url, session);
             return Ok(Verified::NotYet { evidence: state.evidence });
         }
-        if is_on_own_timeline? || (self.params.lift_fence && has_stayed_synchronous(&state)) {
+        if is_on_own_timeline || (self.params.lift_fence && has_stayed_synchronous(&state)) {
             // Its commits may wait for a standby as they did before. The probe reports that.
             session.query("SET synchronous_commit = local", deadline).await?;
         }

@@ -163,11 +163,11 @@ impl TryAction for Promote {
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let deadline = call_deadline(context, READ_TIMEOUT);
         let mut connection = resume(context, &self.params.url, deadline).await?;
-        let ServerState { role, is_fenced, unmet, epoch } = self.inspect(&mut connection, deadline).await?;
-        context.keep(&self.params.url, connection);
-        let evidence = role.describe();
-        let observed = match role {
-            Role::Master { .. } if !is_fenced && unmet.is_none() => return Ok(Observed::Done { evidence }),
+        let state = self.inspect(&mut connection, deadline).await?;
+        context.keep(&self.params.url, connection.clone());
+        let evidence = state.role.describe();
+        let observed = match &state.role {
+            Role::Master { .. } if !state.is_fenced && state.unmet.is_none() => return Ok(Observed::Done { evidence }),
             Role::Master { .. } => {
                 Observed::NotDone { evidence: format!("{evidence}, and refuses writes"), before: Value::Null }
             }
@@ -175,14 +175,22 @@ impl TryAction for Promote {
                 Observed::NotDone { evidence, before: serde_json::json!({ "host": host, "port": port }) }
             }
         };
-        epoch?.stored.check(context)?;
+        state.epoch.as_ref().map_err(Failure::clone)?.stored.check(context)?;
+        // This connection watches the epoch, so a newer one still aborts the promotion.
+        context.keep_observation(&self.params.url, (connection, state));
         Ok(observed)
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
         let mut connection = resume(context, &self.params.url, deadline).await?;
-        let ServerState { role, is_fenced, unmet, epoch } = self.inspect(&mut connection, deadline).await?;
+        let ServerState { role, is_fenced, unmet, epoch } = match context.take_observation(&self.params.url) {
+            Some((watching, state)) => {
+                connection = watching;
+                state
+            }
+            None => self.inspect(&mut connection, deadline).await?,
+        };
         let refuses_writes = is_fenced || unmet.is_some();
         if !refuses_writes && matches!(role, Role::Master { .. }) {
             return Err(Failure::retryable("it is master already").into());

@@ -3,24 +3,46 @@
 //! It checks the epoch but does not store it. The key would make a master that has lost its data look as if it had
 //! some, and its replica too.
 
-use futures::future::{OptionFuture, join};
-use redis::cmd;
+use std::time::Instant;
+
+use futures::future::{OptionFuture, join3};
+use redis::aio::MultiplexedConnection;
 use serde_json::{Value, json};
 
 use super::local_writes;
 use super::settings::RedisFence;
 use super::sync_hold::SyncSettings;
+use crate::redis::actions::promote;
 use crate::redis::client::{connect, query, resume};
 use crate::redis::directives::{Directive, REWRITE_REMARK, rewrite_config};
 use crate::redis::replication::{Role, fetch_role};
 use crate::redis::{epoch, permissions, write_block};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::clients::Failure;
 use crate::sdk::readiness::database::Question;
 use crate::sdk::traits::{Action, ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
 use model::{Applied, Aspect, Finding, Observed, Verified};
 
 /// Makes a master, or a writable replica, refuse writes.
 pub(crate) struct Fence(pub(crate) RedisFence);
+
+/// The answer of a fenced server to a write.
+struct RefusedWrite(Failure);
+
+/// Returns `None` if the server accepts the write.
+async fn test_write(
+    context: &ActionContext,
+    connection: &mut MultiplexedConnection,
+    deadline: Instant,
+) -> Result<Option<RefusedWrite>, Failure> {
+    match query::<i64>(connection, &promote::test_write(context), deadline).await {
+        Ok(_) => Ok(None),
+        Err(failure) if matches!(failure.code.as_deref(), Some("NOREPLICAS" | "READONLY")) => {
+            Ok(Some(RefusedWrite(failure)))
+        }
+        Err(failure) => Err(failure),
+    }
+}
 
 impl TryAction for Fence {
     const MAKES_SEVERAL_CHANGES: bool = true;
@@ -66,10 +88,14 @@ impl TryAction for Fence {
         };
         // The hold follows the block, because whatever lifts that lifts this too. Writes pause now, so the rest is sent
         // without waiting for replies. The server runs the commands of one connection in order.
-        let shared = connection.clone();
+        let (shared, mut for_test) = (connection.clone(), connection.clone());
         let hold = OptionFuture::from(sync.map(|sync| sync.hold(context, &shared, deadline)));
-        let (held, note) = join(hold, rewrite_config(context, &mut connection, deadline)).await;
+        let rewrite = rewrite_config(context, &mut connection, deadline);
+        let (held, note, tested) = join3(hold, rewrite, test_write(context, &mut for_test, deadline)).await;
         held.transpose().map_err(ActionError::after_write)?;
+        if let Ok(Some(refusal)) = tested {
+            context.keep_observation(&self.0.url, refusal);
+        }
         context.keep(&self.0.url, connection);
         Ok(Applied::Accepted { evidence: change + &note })
     }
@@ -77,16 +103,15 @@ impl TryAction for Fence {
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         let deadline = call_deadline(context, READ_TIMEOUT);
         let mut connection = resume(context, &self.0.url, deadline).await?;
-        // Deleting a missing key changes nothing, but is refused like any write.
-        let key = format!("failoverd:{}", context.step);
-        match query::<i64>(&mut connection, cmd("DEL").arg(key), deadline).await {
-            Ok(_) => Ok(Verified::NotYet { evidence: "it still accepts writes".into() }),
-            Err(failure) if matches!(failure.code.as_deref(), Some("NOREPLICAS" | "READONLY")) => {
-                context.keep(&self.0.url, connection);
-                Ok(Verified::yes(format!("a write was refused: {failure}")))
-            }
-            Err(failure) => Err(failure.into()),
-        }
+        let refusal = match context.take_observation(&self.0.url) {
+            Some(refusal) => Some(refusal),
+            None => test_write(context, &mut connection, deadline).await?,
+        };
+        let Some(RefusedWrite(failure)) = refusal else {
+            return Ok(Verified::NotYet { evidence: "it still accepts writes".into() });
+        };
+        context.keep(&self.0.url, connection);
+        Ok(Verified::yes(format!("a write was refused: {failure}")))
     }
 
     async fn try_compensate(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {

@@ -32,6 +32,13 @@ pub trait Parameters {
         false
     }
 
+    /// Returns true if the action's `observe` keeps its session, so that the daemon can log in before a run begins. It is the
+    /// same for all parameters.
+    #[doc(hidden)]
+    fn keeps_session(&self) -> bool {
+        false
+    }
+
     /// Returns the strategy for resolving an unknown outcome.
     fn repeat(&self) -> Repeat {
         Repeat::ByObservation

@@ -17,6 +17,14 @@ use model::{Applied, Blocker, Epoch, Finding, Observed, RunId, StepName, Verifie
 pub(crate) const IS_READ_ONLY: &str = "this action is read-only: there is nothing to apply";
 pub(super) const CANNOT_BE_UNDONE: &str = "this action cannot be undone";
 pub(super) const DEFAULT_VERIFY_INTERVAL: Duration = Duration::from_millis(250);
+/// A state that was just read from a far server is a round trip old when the change arrives. This allows for a few of those.
+const MAX_OBSERVATION_AGE: Duration = Duration::from_millis(500);
+
+struct Observation<T> {
+    step: StepName,
+    at: Instant,
+    state: T,
+}
 
 /// The context of the step that an action executes.
 #[derive(Clone)]
@@ -94,16 +102,30 @@ impl ActionContext {
         self.authority.call_state().map(|call| call.started)
     }
 
-    /// Leaves a value, such as a session, for the run's next phase on this server. Outside a run it is dropped.
+    /// Leaves a value, such as a session, for the run's next phase on this server. The executor keeps that of a dry run as
+    /// a spare. Outside the executor it is dropped.
     pub(crate) fn keep<T: Any + Send>(&self, server: &SecretText, value: T) {
-        if let Some((call, run)) = self.authority.call_state().zip(self.run.as_ref()) {
-            call.kept.put(run, server, value);
+        if let Some(call) = self.authority.call_state() {
+            call.kept.put(self.run.as_ref(), server, value);
         }
     }
 
     /// Takes what an earlier phase has left with [`Self::keep`].
     pub(crate) fn take_kept<T: Any>(&self, server: &SecretText) -> Option<T> {
         self.authority.call_state()?.kept.take(self.run.as_ref()?, server)
+    }
+
+    /// Leaves what this phase has read for the step's next one, which then need not read it again.
+    pub(crate) fn keep_observation<T: Any + Send>(&self, server: &SecretText, state: T) {
+        if self.run.is_some() {
+            self.keep(server, Observation { step: self.step.clone(), at: Instant::now(), state });
+        }
+    }
+
+    /// Takes this step's observation, unless a guard or a person has held the step up since.
+    pub(crate) fn take_observation<T: Any>(&self, server: &SecretText) -> Option<T> {
+        let Observation { step, at, state } = self.take_kept::<Observation<T>>(server)?;
+        (step == self.step && at.elapsed() < MAX_OBSERVATION_AGE).then_some(state)
     }
 
     /// Returns the time remaining until the deadline.

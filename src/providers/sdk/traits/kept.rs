@@ -2,6 +2,8 @@
 //! than the rest of a step, and in a switchover clients wait for it.
 //!
 //! A phase keeps a session only after it has ended well, so the one that follows an error logs in afresh.
+//!
+//! A session may also be opened before the run exists, while an outage is being confirmed. Any run takes such a spare.
 
 use std::any::Any;
 use std::sync::Mutex;
@@ -13,6 +15,8 @@ use model::RunId;
 
 /// Firewalls forget a connection that is idle for some minutes.
 const MAX_IDLE: Duration = Duration::from_secs(120);
+/// The address of a spare may lead to another server by now, so it is soon replaced.
+const MAX_SPARE_AGE: Duration = Duration::from_secs(30);
 /// Hundreds of services may share a server, and must not use up its connections.
 const MAX_PER_SERVER: usize = 8;
 
@@ -23,7 +27,8 @@ pub struct Kept(Mutex<Vec<KeptEntry>>);
 
 #[derive(Debug)]
 struct KeptEntry {
-    run: RunId,
+    /// `None` for a spare.
+    run: Option<RunId>,
     server: SecretText,
     since: Instant,
     value: Box<dyn Any + Send>,
@@ -33,23 +38,32 @@ struct KeptEntry {
 impl Kept {
     /// Drops the values that are old, and those of runs that have ended.
     pub fn retain(&self, is_active: impl Fn(&RunId) -> bool) {
-        lock(&self.0).retain(|entry| entry.since.elapsed() < MAX_IDLE && is_active(&entry.run));
+        lock(&self.0).retain(|entry| match &entry.run {
+            Some(run) => entry.since.elapsed() < MAX_IDLE && is_active(run),
+            None => entry.since.elapsed() < MAX_SPARE_AGE,
+        });
     }
 
+    /// Takes the run's own value, or else a spare.
     pub(super) fn take<T: Any>(&self, run: &RunId, server: &SecretText) -> Option<T> {
-        let mut entries = lock(&self.0);
-        let index =
-            entries.iter().position(|entry| entry.run == *run && entry.server == *server && entry.value.is::<T>())?;
-        entries.remove(index).value.downcast().ok().map(|value| *value)
+        self.remove(Some(run), server).or_else(|| self.remove(None, server))
     }
 
-    pub(super) fn put<T: Any + Send>(&self, run: &RunId, server: &SecretText, value: T) {
-        self.take::<T>(run, server);
+    pub(super) fn put<T: Any + Send>(&self, run: Option<&RunId>, server: &SecretText, value: T) {
+        self.remove::<T>(run, server);
         let mut entries = lock(&self.0);
         if entries.iter().filter(|entry| entry.server == *server).count() < MAX_PER_SERVER {
-            let (run, server) = (run.clone(), server.clone());
+            let (run, server) = (run.cloned(), server.clone());
             entries.push(KeptEntry { run, server, since: Instant::now(), value: Box::new(value) });
         }
+    }
+
+    fn remove<T: Any>(&self, run: Option<&RunId>, server: &SecretText) -> Option<T> {
+        let mut entries = lock(&self.0);
+        let is_wanted =
+            |entry: &KeptEntry| entry.run.as_ref() == run && entry.server == *server && entry.value.is::<T>();
+        let index = entries.iter().position(is_wanted)?;
+        entries.remove(index).value.downcast().ok().map(|value| *value)
     }
 }
 
@@ -62,11 +76,21 @@ mod tests {
         let (kept, run) = (Kept::default(), |number: usize| RunId::new(format!("RUN-{number}")));
         let [east, west] = ["east", "west"].map(|name| SecretText::Plain(name.into()));
         for number in 0..=MAX_PER_SERVER {
-            kept.put(&run(number), &east, number);
+            kept.put(Some(&run(number)), &east, number);
         }
         kept.retain(|id| *id != run(0));
         assert_eq!((kept.take::<usize>(&run(1), &west), kept.take::<u8>(&run(1), &east)), (None, None));
         let taken = [0, 1, 1, MAX_PER_SERVER].map(|number| kept.take::<usize>(&run(number), &east));
         assert_eq!(taken, [None, Some(1), None, None]);
+    }
+
+    #[test]
+    fn spare_goes_to_one_run_that_has_no_value_of_its_own() {
+        let (kept, run, server) = (Kept::default(), RunId::new("RUN-1"), SecretText::Plain("west".into()));
+        kept.put(None, &server, "old spare");
+        kept.put(None, &server, "spare");
+        kept.retain(|_| false);
+        kept.put(Some(&run), &server, "own");
+        assert_eq!([(); 3].map(|()| kept.take(&run, &server)), [Some("own"), Some("spare"), None]);
     }
 }
