@@ -1,5 +1,7 @@
 //! A copy of MariaDB is exact, and so is a saved one. Making it does not hold up the primary's clients.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use fleet::child::{command, run};
 use fleet::servers::mysql::{Mysql, Product};
@@ -8,7 +10,8 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use super::mysql::{action, pair_with_purged_log};
-use super::{WAIT_TIMEOUT, expect_refused};
+use super::pause::FarDaemon;
+use super::{WAIT_TIMEOUT, expect_accepted, expect_refused};
 
 const EVERY_TYPE: &str = include_str!("every_type.sql");
 const USER_SCHEMAS: &str = "NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema', 'failoverd')";
@@ -82,6 +85,68 @@ async fn mariadb_is_copied_and_saved_exactly() -> Result<()> {
         .arg(saved);
     run(load, WAIT_TIMEOUT * 5).await?;
     assert_same(&describe(&new).await?, &stranded);
+    Ok(())
+}
+
+/// Returns the round trips of a rebuild in which both servers have so many more tables.
+async fn round_trips_of_rebuild(tables: usize) -> Result<u32> {
+    let ([primary, replica], dir) = (pair_with_purged_log(Product::Mariadb).await?, scratch_dir("stranded")?);
+    let create: String =
+        (0..tables).map(|n| format!("CREATE TABLE shop.t{n} (id INT PRIMARY KEY) AS SELECT {n} AS id; ")).collect();
+    for server in [&primary, &replica] {
+        server.sql(&format!("SET sql_log_bin = 0; {create} DO 0")).await?;
+    }
+    let mut daemon = FarDaemon::default();
+    let [url, source] = [replica.url(), primary.url()];
+    let (url, source) = (daemon.reach_in(&url, Duration::ZERO).await?, daemon.reach_in(&source, Duration::ZERO).await?);
+    expect_accepted(action("rejoin", json!({ "url": url, "source": source, "save_to": dir.path() })).apply().await)?;
+    Ok(daemon.round_trips())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mariadb_rebuild_takes_at_most_five_round_trips_for_each_table() -> Result<()> {
+    const TABLES: u32 = 100;
+    let (few, many) = tokio::try_join!(round_trips_of_rebuild(0), round_trips_of_rebuild(TABLES as usize))?;
+    println!("{few} round trips, and {many} with {TABLES} more tables");
+    assert!(many <= few + 5 * TABLES, "{few} and {many}");
+    Ok(())
+}
+
+/// The definitions of ordinary tables are ours, and the others are those of `mariadb-dump`. None may fall between the two.
+#[tokio::test(flavor = "multi_thread")]
+async fn mariadb_copy_has_tables_whose_names_are_alike_and_every_system_table() -> Result<()> {
+    let ([primary, replica], dir) = (pair_with_purged_log(Product::Mariadb).await?, scratch_dir("stranded")?);
+    let objects = "USE shop; CREATE TABLE Carts (id INT); CREATE VIEW carts AS SELECT 1 AS id; \
+        CREATE TABLE cafe (id INT); CREATE TABLE `café` (id INT); CREATE TABLE `a;;b` (id INT COMMENT ';;\\nDELIMITER x'); \
+        CREATE TABLE Notes (id INT); CREATE TABLE notes (id INT); CREATE TRIGGER noted BEFORE INSERT ON notes FOR EACH ROW DO 1; \
+        CREATE TABLE logs (id INT); CREATE TRIGGER logged BEFORE INSERT ON logs FOR EACH ROW DO 1; \
+        CREATE SEQUENCE numbers; CREATE TABLE bills (id INT DEFAULT NEXTVAL(numbers)); \
+        CREATE DATABASE `shop.a` CHARACTER SET ascii; CREATE TABLE `shop.a`.b (id INT); CREATE VIEW `a.b` AS SELECT 1; \
+        CREATE DATABASE `my shop` CHARACTER SET greek; CREATE TABLE `my shop`.t (name TEXT); \
+        CREATE TABLE mysql.own (price FLOAT, note TEXT); INSERT INTO mysql.own VALUES (12345.67, ';;'); \
+        CREATE ROLE reader; GRANT SELECT (id) ON shop.logs TO reader; ANALYZE TABLE shop.writes PERSISTENT FOR ALL";
+    primary.sql(objects).await?;
+    action("rejoin", json!({ "url": replica.url(), "source": primary.url(), "save_to": dir.path() })).run().await?;
+    let describe = async |server| {
+        let system = "SELECT GROUP_CONCAT('mysql.', TABLE_NAME ORDER BY TABLE_NAME) FROM information_schema.TABLES \
+            WHERE TABLE_SCHEMA = 'mysql' AND ENGINE = 'Aria' OR TABLE_NAME = 'own'";
+        let queries = [
+            format!("CHECKSUM TABLE {} EXTENDED", rows(server, system).await?.concat().concat()),
+            format!(
+                "SELECT TABLE_SCHEMA, TABLE_NAME, TABLE_TYPE FROM information_schema.TABLES WHERE TABLE_SCHEMA {USER_SCHEMAS}"
+            ),
+            "SELECT SCHEMA_NAME, DEFAULT_COLLATION_NAME FROM information_schema.SCHEMATA".to_owned(),
+            "SELECT TRIGGER_NAME FROM information_schema.TRIGGERS".to_owned(),
+            "SHOW CREATE TABLE shop.`a;;b`".to_owned(),
+        ];
+        let mut description = Vec::new();
+        for query in queries {
+            description.extend(rows(server, &query).await?);
+        }
+        description.sort();
+        anyhow::Ok(description)
+    };
+    assert_same(&describe(&replica).await?, &describe(&primary).await?);
     Ok(())
 }
 

@@ -9,7 +9,7 @@ use mysql_async::prelude::Queryable;
 
 use super::exchange::answer;
 
-/// `mysql` is left to `mariadb-dump`.
+/// `mysql` is copied with the definitions.
 pub(super) const SYSTEM_SCHEMAS: &str = "('mysql', 'sys', 'information_schema', 'performance_schema')";
 /// The resolution of `CREATE_TIME`, and a margin for the coarser clock of the file system.
 const TICK: Duration = Duration::from_millis(1100);

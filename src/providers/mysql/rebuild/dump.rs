@@ -1,20 +1,20 @@
-//! Saves and rebuilds a MariaDB server through a dump, since MariaDB cannot clone itself. `mariadb-dump` writes the
-//! definitions and the accounts, [`super::snapshot`] the rows, and `mariadb` loads them.
-//! <https://mariadb.com/kb/en/mariadb-dump/>
+//! Saves and rebuilds a MariaDB server through a dump, since MariaDB cannot clone itself. [`super::definitions`] writes
+//! the definitions and the accounts, [`super::snapshot`] the rows, and `mariadb` loads them.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::fs;
-use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, BufWriter};
+use tokio::io::{AsyncWrite, AsyncWriteExt, BufWriter};
 use tokio::process::Command;
 
-use super::exchange::{MAX_RUN_TIME, unless_silent};
+use super::definitions::Definitions;
+use super::exchange::unless_silent;
 use super::manifest::Manifest;
+use super::programs::{CLIENT, command, finish};
 use super::snapshot::{Output, Snapshot, is_worth_repeating};
-use crate::mysql::client::address::SslMode;
 use crate::mysql::client::{Session, quote, quote_identifier, setup};
 use crate::mysql::server::events::{self, Events};
 use crate::mysql::server::gtid::Gtids;
@@ -22,30 +22,10 @@ use crate::mysql::server::variables::Variable;
 use crate::sdk::action::progress;
 use crate::sdk::action::progress::CopyMeter;
 use crate::sdk::failure::{Failure, one_line};
-use crate::sdk::host::process::{Capture, DEFAULT_PATH, Retain, Running, Termination, isolated_command};
+use crate::sdk::host::process::Running;
 use crate::sdk::rejoin::room::RESERVE_BYTES;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
 
-const DUMP: &str = "mariadb-dump";
-const CLIENT: &str = "mariadb";
-const DUMP_OPTIONS: [&str; 5] = [
-    // Each statement costs the loader a round trip, and these would add four for each table.
-    "--skip-add-locks",
-    "--skip-disable-keys",
-    // It locks no table.
-    "--single-transaction",
-    "--hex-blob",
-    "--max-allowed-packet=1G",
-];
-const SCHEMA_OPTIONS: &[&str] =
-    &["--all-databases", "--ignore-database=mysql", "--no-data", "--skip-triggers", "--routines", "--events"];
-/// The schema `mysql` is loaded after the others, because the `DROP` before each routine revokes the grants on it.
-/// Without `--events`, its table of events would be dumped empty.
-const ACCOUNT_OPTIONS: &[&str] =
-    &["--flush-privileges", "--events", "--ignore-table=mysql.gtid_slave_pos", "--databases", "mysql"];
-/// The triggers are loaded after the rows, for which they have fired already.
-const TRIGGER_OPTIONS: &[&str] =
-    &["--all-databases", "--ignore-database=mysql", "--no-data", "--no-create-db", "--no-create-info", "--triggers"];
 const USER_SCHEMAS: &str = "SELECT SCHEMA_NAME FROM information_schema.SCHEMATA \
     WHERE SCHEMA_NAME NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')";
 /// `mariadb-dump` ends at such a view. The server opens a view only for a column such as `TABLE_ROWS`.
@@ -64,25 +44,9 @@ pub(super) const INCOMPLETE_MARKER: &str = "failoverd_incomplete_copy";
 const PROGRESS_MIB: u64 = 8;
 /// Free space is checked after so many bytes.
 const CHUNK_BYTES: usize = 1 << 20;
-/// The most that one run of `mariadb-dump` may write. A table's definition has a few kB.
-const MAX_DEFINITION_BYTES: u64 = 512 << 20;
 /// A copy that has met a change of the schema starts anew, after a pause for the rest of that migration.
 const MAX_COPIES: u32 = 3;
 const PAUSE_BETWEEN_COPIES: Duration = Duration::from_secs(5);
-const MAX_STDERR_BYTES: usize = 64 << 10;
-
-fn find_program(name: &str) -> Result<PathBuf, Failure> {
-    let path = std::env::var_os("PATH").unwrap_or_else(|| DEFAULT_PATH.into());
-    let mut candidates = std::env::split_paths(&path).map(|directory| directory.join(name));
-    candidates.find(|file| file.is_absolute() && file.is_file()).ok_or_else(|| {
-        Failure::refused(format!("{name} is not installed on the daemon's machine; install the package mariadb-client"))
-    })
-}
-
-/// Fails unless both programs are installed.
-pub(crate) fn check_programs() -> Result<(), Failure> {
-    find_program(DUMP).and(find_program(CLIENT)).map(drop)
-}
 
 /// Fails if a view would end the dump of a source.
 pub(crate) async fn check_views(source: &mut Session) -> Result<(), Failure> {
@@ -112,75 +76,6 @@ pub(crate) async fn estimate_bytes(server: &mut Session) -> Result<u64, Failure>
 pub(crate) async fn rehearse(source: &Session) -> Result<(), Failure> {
     let result = Definitions::read(source, &[]).await;
     result.map(drop).map_err(|error| Failure::refused(format!("the primary cannot be copied: {error}")))
-}
-
-/// Returns a command that connects like `session`. The password is in its environment, which other users cannot read.
-fn command(name: &str, session: &Session) -> Result<Command, Failure> {
-    let address = &session.address;
-    // Only a check of the certificate needs the name, which the program would resolve again.
-    let host = if address.ssl_mode == SslMode::VerifyIdentity { address.host.clone() } else { session.ip.to_string() };
-    let mut command = isolated_command(find_program(name)?, None);
-    command.args(["--no-defaults", "--protocol=tcp", "--default-character-set=utf8mb4"]);
-    command.args([format!("--host={host}"), format!("--port={}", address.port), format!("--user={}", address.user)]);
-    command.arg(format!("--ssl-verify-server-cert={}", u8::from(address.ssl_mode == SslMode::VerifyIdentity)));
-    command.arg(if address.ssl_mode == SslMode::Disabled { "--skip-ssl" } else { "--ssl" });
-    command.args(address.ca_file.iter().map(|file| format!("--ssl-ca={}", file.display())));
-    if let Some((certificate, key)) = &address.identity {
-        command.args([format!("--ssl-cert={}", certificate.display()), format!("--ssl-key={}", key.display())]);
-    }
-    command.envs(address.password.iter().map(|password| ("MYSQL_PWD", password)));
-    command.stdin(Stdio::null());
-    Ok(command)
-}
-
-/// Waits for a program, and fails with its error message. Its other output may quote data.
-async fn finish(program: Running<'_>, name: &str) -> io::Result<()> {
-    let capture = Capture { limit: MAX_STDERR_BYTES, keep: Retain::End };
-    let output = program.finish(capture, Instant::now() + MAX_RUN_TIME).await.map_err(io::Error::other)?;
-    let errors = output.err.text();
-    // A program may name itself by its path.
-    let is_own =
-        |line: &str| line.split_once(": ").is_some_and(|(program, _)| program.rsplit('/').next() == Some(name));
-    let reason = errors.lines().rfind(|line| line.starts_with("ERROR") || is_own(line)).unwrap_or_default();
-    match output.ending {
-        Termination::Code(0) => Ok(()),
-        Termination::Code(code) => Err(io::Error::other(format!("{name} failed (exit status: {code}): {reason}"))),
-        Termination::Signal(_) | Termination::Killed => Err(io::Error::other(format!("{name} was killed"))),
-    }
-}
-
-/// All of a dump but the rows of the user's tables. It is read at once, right after the snapshot is taken.
-struct Definitions {
-    before_rows: Vec<u8>,
-    after_rows: Vec<u8>,
-}
-
-impl Definitions {
-    async fn read(server: &Session, ignored_views: &[String]) -> io::Result<Self> {
-        let read = async |options: &[&str]| {
-            let mut command = command(DUMP, server).map_err(io::Error::other)?;
-            command.args(DUMP_OPTIONS).args(ignored_views.iter().map(|view| format!("--ignore-table={view}")));
-            capture(command.args(options)).await
-        };
-        let (schemas, accounts, triggers) =
-            tokio::try_join!(read(SCHEMA_OPTIONS), read(ACCOUNT_OPTIONS), read(TRIGGER_OPTIONS))?;
-        Ok(Self { before_rows: [schemas, accounts].concat(), after_rows: triggers })
-    }
-}
-
-/// Runs `mariadb-dump`, and returns its output.
-async fn capture(command: &mut Command) -> io::Result<Vec<u8>> {
-    let mut program = Running::start(command)?;
-    let mut stdout = program.child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?.take(MAX_DEFINITION_BYTES);
-    let read = async move {
-        let mut text = Vec::new();
-        while unless_silent(stdout.read_buf(&mut text)).await? > 0 {}
-        if stdout.limit() == 0 {
-            return Err(io::Error::other("its definitions have more than 512 MiB; use a physical backup"));
-        }
-        Ok(text)
-    };
-    Ok(tokio::try_join!(read, finish(program, DUMP))?.0)
 }
 
 /// A file or a loader that takes a dump, and reports its progress.

@@ -2,6 +2,7 @@
 
 mod catalog;
 pub(super) mod clone;
+mod definitions;
 mod digest;
 pub(super) mod dump;
 mod exchange;
@@ -10,6 +11,8 @@ mod listing;
 mod manifest;
 pub(super) mod pair;
 pub(super) mod password;
+mod plain_tables;
+pub(super) mod programs;
 pub(super) mod record;
 mod rows;
 mod snapshot;

@@ -79,7 +79,8 @@ impl Snapshot {
     ///
     /// Definitions are not part of a snapshot. A change after it would be in the copy, and then be replicated again.
     pub(super) async fn with_its_schema<T>(&mut self, reading: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-        let (tables, result) = tokio::join!(list_tables(&mut self.reader), reading);
+        let of_user = format!("NOT IN {SYSTEM_SCHEMAS}");
+        let (tables, result) = tokio::join!(list_tables(&mut self.reader, &of_user), reading);
         if let Some(object) = self.catalog.change_until(&Catalog::read(&mut self.reader).await?) {
             return Err(changed(&object));
         }
@@ -168,9 +169,10 @@ async fn read_position(reader: &mut Conn) -> io::Result<Gtids> {
     position.ok_or_else(|| io::Error::other("the server states no GTID position: turn its binary log on"))
 }
 
-async fn list_tables(reader: &mut Conn) -> io::Result<Vec<Table>> {
+/// `schemas` is the condition that follows `TABLE_SCHEMA`.
+pub(super) async fn list_tables(reader: &mut Conn, schemas: &str) -> io::Result<Vec<Table>> {
     let query = format!(
-        "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_SCHEMA NOT IN {SYSTEM_SCHEMAS} \
+        "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_SCHEMA {schemas} \
          AND TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED') AND IFNULL(ENGINE, '') NOT IN ({FOREIGN_ENGINES})"
     );
     let names: BTreeSet<(String, String)> = answer(reader.query(query)).await?.into_iter().collect();
@@ -178,7 +180,7 @@ async fn list_tables(reader: &mut Conn) -> io::Result<Vec<Table>> {
     let query = format!(
         "SELECT TABLE_SCHEMA, TABLE_NAME, COLUMN_NAME, DATA_TYPE, IFNULL(CHARACTER_SET_NAME, ''), \
          CONCAT_WS(' COLLATE ', COLUMN_TYPE, COLLATION_NAME), GENERATION_EXPRESSION, EXTRA LIKE '%STORED%' \
-         FROM information_schema.COLUMNS WHERE TABLE_SCHEMA NOT IN {SYSTEM_SCHEMAS} \
+         FROM information_schema.COLUMNS WHERE TABLE_SCHEMA {schemas} \
          AND IFNULL(GENERATION_EXPRESSION, '') NOT IN ('ROW START', 'ROW END') ORDER BY ORDINAL_POSITION"
     );
     let mut columns: BTreeMap<(String, String), Vec<Column>> = BTreeMap::new();
@@ -194,6 +196,12 @@ async fn list_tables(reader: &mut Conn) -> io::Result<Vec<Table>> {
         (None, (schema, name)) => Err(io::Error::other(format!("the columns of {schema}.{name} cannot be read"))),
     };
     names.into_iter().map(table).collect()
+}
+
+/// In the text protocol, each value is NULL or bytes.
+pub(super) fn values_of(row: &mysql_async::Row) -> Vec<Option<&[u8]>> {
+    let value = |index| if let Some(Value::Bytes(bytes)) = row.as_ref(index) { Some(bytes.as_slice()) } else { None };
+    (0..row.len()).map(value).collect()
 }
 
 /// Writes the rows of a table that must still have this `version`. Returns their digest, and the length of the statements.
@@ -227,10 +235,7 @@ async fn write_table(
     }
     let (mut digest, mut bytes, mut statements) = (Digest::default(), 0, inserts.begin());
     while let Some(row) = unless_silent(async { rows.next().await.map_err(explain) }).await? {
-        // In the text protocol, each value is NULL or bytes.
-        let value =
-            |index| if let Some(Value::Bytes(bytes)) = row.as_ref(index) { Some(bytes.as_slice()) } else { None };
-        let values: Vec<_> = (0..row.len()).map(value).collect();
+        let values = values_of(&row);
         digest.add(&values);
         statements.append(&mut inserts.add(&values));
         if !statements.is_empty() {

@@ -7,7 +7,7 @@ use super::dump::SavedDump;
 use super::link::Link;
 use super::pair::Pair;
 use super::record::Record;
-use super::{check_copyable, clone, dump, file_name, is_incomplete, listing};
+use super::{check_copyable, clone, dump, file_name, is_incomplete, listing, programs};
 use crate::mysql::client::Flavor;
 use crate::mysql::server::contents;
 use crate::mysql::server::gtid::Gtids;
@@ -41,7 +41,7 @@ pub(crate) struct Rebuild<'a> {
 pub(crate) async fn check_source(pair: &mut Pair) -> Result<(), Failure> {
     check_copyable(&mut pair.source).await?;
     if pair.own.flavor == Flavor::Mariadb {
-        dump::check_programs()?;
+        programs::check_programs()?;
         dump::check_views(&mut pair.source).await?;
         dump::check_limits(&mut pair.source).await?;
     }
