@@ -24,12 +24,12 @@ use crate::run::state::driver::{Driver, relied_on};
 use crate::run::state::precheck::Precheck;
 use crate::run::steps::begin::{begin_step, drive_verify_probe, prompt_operator};
 use crate::run::steps::call::{abandon_calls, apply_step, dispatch_call};
-use crate::run::steps::delegate::{Barriers, abort_together, take_over_routes, take_result, take_result_of_route};
+use crate::run::steps::delegate::{Barriers, abort_together, take_over_steps, take_result, take_result_of_route};
 use crate::run::steps::end::{continue_short, done, end_step, fail_step, time_out};
 use crate::run::steps::growth::stall_reason;
 use crate::run::steps::lost_fence::give_up_lost_fence;
 use crate::run::steps::outcome::{on_call_lost, on_step_outcome, recheck_target};
-use crate::run::steps::waits::displace_upkeep;
+use crate::run::steps::waits::{displace_upkeep, give_up_optional_part};
 use crate::run::undo::{drive_abort, on_undo_outcome};
 use crate::wording::steps::{CallFailure, StepEvidence, StepFailure};
 
@@ -43,7 +43,7 @@ pub(crate) fn drive(cx: &mut RunContext<'_>, now: Now) -> bool {
     cx.runs.relied_on = relied_on(cx.journal.ledger(), &drivers);
     let mut barriers = Barriers::new(cx.inputs(), now, &drivers);
     for _ in 0..MAX_ROUNDS {
-        take_over_routes(cx.inputs(), now, &mut drivers, &barriers);
+        take_over_steps(cx.inputs(), now, &mut drivers, &barriers);
         for driver in &mut drivers {
             drive_run(cx, now, driver, &barriers);
         }
@@ -150,7 +150,7 @@ fn drive_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: Ste
     match &activity.state {
         ActivityState::Idle if paused || !run.is_step_ready(index) => false,
         ActivityState::Idle if driver.waits_for(cx.journal.ledger(), index).is_some() => {
-            displace_upkeep(cx, now, driver, index)
+            displace_upkeep(cx, now, driver, index) || give_up_optional_part(cx, now, driver, index)
         }
         ActivityState::Idle if barriers.holds(&run.id, index) => false,
         ActivityState::Idle if driver.delegate_of(index).is_some() => take_result(cx, now, driver, index),

@@ -48,6 +48,9 @@ pub(crate) enum AbortReason<'a> {
     CannotFinish {
         target: &'a RegionName,
     },
+    TargetRestarted {
+        target: &'a RegionName,
+    },
     MovedByOthers {
         to: &'a RegionName,
     },
@@ -105,6 +108,9 @@ impl fmt::Display for AbortReason<'_> {
                 write!(f, "the traffic cannot be moved to {target}{}", optional(": ", *error, ""))
             }
             Self::CannotFinish { target } => write!(f, "the move to {target} cannot finish"),
+            Self::TargetRestarted { target } => {
+                write!(f, "what it had started in {target} has stopped, so the failover begins anew")
+            }
             Self::MovedByOthers { to } => write!(f, "somebody has moved the service to {to}"),
             Self::OutOfTime => f.write_str("only a failover can still meet the RTO"),
             Self::UnitMoves => f.write_str("a service that it must move with is moving"),

@@ -106,6 +106,7 @@ pub(crate) enum StepFailure<'a> {
     },
     NotApproved,
     NotBegun,
+    HeldByRun(&'a RunId),
     NotFinished,
     /// A resize has skipped the step.
     DatabaseNotUp,
@@ -165,6 +166,7 @@ impl fmt::Display for StepFailure<'_> {
             Self::ProbeNotHeld { probe, cause: Some(cause) } => write!(f, "probe {probe}: {cause}"),
             Self::ProbeNotHeld { probe, cause: None } => write!(f, "probe {probe}: it was not up for long enough"),
             Self::NotApproved => f.write_str("not approved in time"),
+            Self::HeldByRun(run) => write!(f, "run {run} is to make this change, and has not got to it"),
             Self::NotBegun => f.write_str("it has not begun"),
             Self::NotFinished => f.write_str("it has not finished"),
             Self::DatabaseNotUp => f.write_str("its database is not up"),

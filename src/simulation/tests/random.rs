@@ -54,7 +54,9 @@ pub(super) fn is_known(shape: &Shape, history: &str) -> bool {
 fn known_wrong_histories_fail() {
     let mut passing = Vec::new();
     for (test, model) in read_sample("known_wrong.toml") {
-        let history = script_of(&test).play(&model, read_command);
+        let mut history = script_of(&test).play(&model, read_command);
+        // What follows the first finding often shows its cause.
+        history.run_until(test.length);
         println!("== {}\n{}{:?}\n", test.name, timeline(&history), history.findings());
         let is_broken = run(&test, &model, read_command)
             .checks

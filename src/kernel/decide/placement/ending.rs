@@ -24,6 +24,8 @@ pub(crate) enum Ending {
     /// The fence has failed, and the old database takes writes. A run never repeats a step that has ended, so a new
     /// failover tries the fence again.
     FenceFailed,
+    /// The target has lost what the run had done there. A new failover does it again.
+    TargetRestarted,
     /// The old side has too many new writes to leave behind.
     Overtaken,
     /// The loss that a person has accepted can be avoided now.
@@ -47,6 +49,7 @@ pub(super) fn ending(member: &ServiceState, current: Move, alternatives: &[Choic
         _ if has_switchover_lost_source(member, current) => Some(Ending::SourceIsLost),
         _ if is_switchover_too_slow(member, current) => Some(Ending::OutOfTime),
         _ if has_old_side_overtaken(member, current) => Some(Ending::Overtaken),
+        _ if must_begin_anew(member, current) => Some(Ending::TargetRestarted),
         MoveProgress::FenceFailed => Some(Ending::FenceFailed),
         MoveProgress::Stuck | MoveProgress::Overdue | MoveProgress::TargetLost => {
             let better = alternatives.iter().find(|other| may_replace(member, current, **other))?;
@@ -119,6 +122,19 @@ fn has_old_side_overtaken(member: &ServiceState, current: Move) -> bool {
     let is_only_stopped =
         current.has_stopped_workloads && member[ACTIVE].database.can_serve() && member.has_clients(ACTIVE);
     has_more && (member.serves(ACTIVE) || is_only_stopped) && own_choice(member, ACTIVE).is_affordable()
+}
+
+/// True if a failover waits for a target that has restarted since its promotion, and the old region is still lost.
+///
+/// That is tried once in an outage. An application that crashes at each start looks the same, and is left to the deadline.
+fn must_begin_anew(member: &ServiceState, current: Move) -> bool {
+    let target = member[current.to];
+    current.has_target_restarted
+        && (current.kind, current.stage) == (MoveKind::Failover, MoveStage::Promoted)
+        && matches!(current.progress, MoveProgress::Advancing | MoveProgress::Stuck | MoveProgress::Overdue)
+        && member[ACTIVE].database == Database::Down
+        && target.lacks <= Writes::WithinRpo
+        && !target.was_tried
 }
 
 fn may_be_promoted(member: &ServiceState, current: Move) -> bool {
@@ -239,6 +255,16 @@ mod tests {
         let overtaken = moving(MoveKind::Failover, MoveStage::Promoted, MoveProgress::Overtaken);
         assert_eq!(ending_of(healthy(), overtaken), Some(Ending::Overtaken));
         assert_eq!(ending_of(with_lost_primary(), overtaken), None);
+    }
+
+    #[test]
+    fn a_failover_begins_anew_once_if_its_target_restarts() {
+        let promoted = moving(MoveKind::Failover, MoveStage::Promoted, MoveProgress::Advancing);
+        let (restarted, mut service) = (Move { has_target_restarted: true, ..promoted }, with_lost_primary());
+        assert_eq!(ending_of(service.clone(), promoted), None);
+        assert_eq!(ending_of(service.clone(), restarted), Some(Ending::TargetRestarted));
+        service.regions[WEST.0].was_tried = true;
+        assert_eq!(ending_of(service, restarted), None);
     }
 
     #[test]

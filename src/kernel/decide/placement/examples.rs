@@ -47,6 +47,7 @@ pub(super) fn moving(kind: MoveKind, stage: MoveStage, progress: MoveProgress) -
         is_acceptance_outdated: false,
         awaits_router_check: false,
         has_unfinished_fence: false,
+        has_target_restarted: false,
         has_stopped_workloads: false,
     }
 }

@@ -34,8 +34,6 @@ pub(crate) struct Circumstances {
     pub(crate) is_active_likely_to_fail: bool,
     /// True if the active database is silent behind a fence that does not hide it. It may only be restarting.
     pub(crate) is_active_silent: bool,
-    /// True if the target of the move has lost the effect of a step that has ended.
-    pub(crate) has_target_restarted: bool,
 }
 
 /// What comes before the order of the decision.
@@ -64,8 +62,7 @@ pub(crate) fn offered_choices(
     });
     // An order for the target of the present move starts that anew, as a failover.
     let restart = choices.first().and_then(|first| better_target(member, decision, first.region));
-    let needs_restart =
-        member.current_move().filter(|current| circumstances.has_target_restarted && !current.is_ending);
+    let needs_restart = member.current_move().filter(|current| current.has_target_restarted && !current.is_ending);
     let restart = restart.or(needs_restart.filter(|_| choices.is_empty()).map(|current| current.to));
     let restart = restart.map(|target| Choice { obstacle: None, ..decision.choice(target) });
     let has_command = |choice: &Choice| choice.region != ACTIVE || way_to_stay(member, circumstances).is_some();

@@ -294,6 +294,8 @@ pub(crate) struct Move {
     pub(crate) awaits_router_check: bool,
     /// True if it has begun a fence and stopped waiting for it, and nothing has taken that fence up since.
     pub(crate) has_unfinished_fence: bool,
+    /// True if its target has lost the effect of a step that has ended, as by a reboot.
+    pub(crate) has_target_restarted: bool,
     /// True if it has stopped workloads that were running in the active region, or a reboot has.
     pub(crate) has_stopped_workloads: bool,
 }

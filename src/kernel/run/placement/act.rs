@@ -7,7 +7,7 @@ use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::alert_state::is_being_set_right;
 use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::service_state::{ACTIVE, Run};
-use crate::decide::placement::work::RequiredWork;
+use crate::decide::placement::work::{RequiredWork, StandbyWork};
 use crate::decide::regions::lapse::ask_again;
 use crate::decide::regions::stored::wake_at;
 use crate::decide::regions::target::aim_failover;
@@ -28,8 +28,15 @@ pub(super) fn act(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>
         stop_stray_process(&mut cx.decide_context(), now, assessment.direction(standby), (&assessment.member, standby));
     }
     // A fence goes first, because the action may take the service's turn.
+    let mut is_turn_reserved = false;
     for &(region, standby_work) in &work.standby_work {
-        restore_standby(cx, now, assessment.direction(region), standby_work);
+        let (direction, is_rejoin) = (assessment.direction(region), standby_work == StandbyWork::Rejoin);
+        if is_rejoin && is_turn_reserved {
+            continue;
+        }
+        restore_standby(cx, now, direction, standby_work);
+        // Regions rejoin one at a time, the most useful first. After a move, which probe reports first is chance.
+        is_turn_reserved |= is_rejoin && evidence(cx.inputs(), now, direction).awaits_results;
     }
     if !awaits_operator(cx, now, assessment, work) {
         carry_out(cx, now, assessment, work.action);

@@ -12,6 +12,7 @@ use crate::decide::placement::service_state::{
     ACTIVE, Control, Database, Machines, MoveKind, MoveProgress, MoveStage, RegionId,
 };
 use crate::decide::policy::effective_mode;
+use crate::decide::regions::stored::Direction;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::StepIndex;
@@ -21,6 +22,8 @@ use crate::notify::context::Emitter;
 use crate::plan::router_check::is_router_check;
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
+use crate::run::drive::drive;
+use crate::run::placement::kept_target::KeptTarget;
 use crate::wording::endings::AbortReason;
 use crate::wording::steps::Skip;
 
@@ -31,11 +34,23 @@ pub(super) fn end_run(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment
     }
     let Some(cause) = cause(assessment, run, ending) else { return };
     let id = run.id.clone();
-    if should_undo(assessment, run, ending) {
+    if ending == Ending::TargetRestarted {
+        end_keeping_target(cx, now, assessment, &id, cause);
+    } else if should_undo(assessment, run, ending) {
         nothing_depends_on(cx.commit(now, JournalEntry::RunAborting { run: id, cause, compensate: true }));
     } else {
         dismiss(cx, now, &id, cause);
     }
+}
+
+/// Ends a move, so that the next one finds its target as it is.
+fn end_keeping_target(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, id: &RunId, cause: AbortCause) {
+    let direction = assessment.member.current_move().map(|current| assessment.direction(current.to).index);
+    let direction = direction.and_then(|index| Direction::at(cx.settings, index));
+    let Some(target) = direction.and_then(|direction| KeptTarget::of_unit(cx, direction)) else { return };
+    dismiss(cx, now, id, cause);
+    drive(cx, now);
+    nothing_depends_on(target.restore(cx, now));
 }
 
 /// False if what is to follow could not start either.
@@ -62,7 +77,7 @@ fn may_end(cx: &RunContext<'_>, now: Now, assessment: &Assessment<'_>, run: &Run
         | Ending::OutOfTime
         | Ending::Overtaken
         | Ending::OtherServes(_) => !cx.is_suspended(&run.id),
-        Ending::FenceFailed | Ending::BetterChoice(_) => {
+        Ending::FenceFailed | Ending::TargetRestarted | Ending::BetterChoice(_) => {
             !cx.is_suspended(&run.id) && effective_mode(cx.settings, cx.journal.ledger(), scenario) != Mode::AlertOnly
         }
     }
@@ -91,6 +106,9 @@ fn cause(assessment: &Assessment<'_>, run: &RunLedger, ending: Ending) -> Option
         Ending::SourceIsBack => {
             Some(AbortCause::Superseded { reason: AbortReason::SourceIsBack { active }.to_string() })
         }
+        Ending::TargetRestarted => Some(AbortCause::Superseded {
+            reason: AbortReason::TargetRestarted { target: assessment.name(to?) }.to_string(),
+        }),
         Ending::FenceFailed | Ending::BetterChoice(_) => {
             Some(AbortCause::Superseded { reason: obstacle(assessment, run, to?).to_string() })
         }

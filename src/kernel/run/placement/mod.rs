@@ -2,12 +2,14 @@
 
 mod act;
 pub(crate) mod ending;
+pub(crate) mod kept_target;
 pub(crate) mod outcome;
 pub(crate) mod paging;
 mod processes;
 pub(crate) mod reinstate;
 pub(crate) mod reprotect;
 pub(crate) mod schedule;
+mod sent_names;
 pub(crate) mod supervise;
 pub(crate) mod switchover;
 pub(crate) mod take_part;

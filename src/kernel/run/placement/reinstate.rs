@@ -22,6 +22,7 @@ use crate::plan::moves::effect;
 use crate::plan::parts::Process;
 use crate::plan::router_check::insert_router_checks;
 use crate::run::context::RunContext;
+use crate::run::placement::sent_names::names_under_way;
 use crate::run::start::{NewRun, bind_plan, checks_of, start_plan};
 
 /// The wait before the second attempt to lift a fence. It doubles with each further one.
@@ -48,7 +49,8 @@ impl Reinstatement {
         let back = direction.reversed(inputs.settings, inputs)?.scenario;
         let mut plan = bind_plan(inputs.settings, back.plan.as_ref(), &Arguments::new())?;
         let (observed, growth) = (evidence(inputs, now, direction), scales_beside_promotion(&plan));
-        let keeps_traffic = has_left_traffic(inputs, now, direction);
+        let sent = names_under_way(inputs, now, direction);
+        let keeps_traffic = sent.is_empty() && has_left_traffic(inputs, now, direction);
         // Such a region is fenced once the router shows that the clients have left it.
         let may_have_clients = !keeps_traffic && observed.target_traffic == Traffic::Unknown;
         let cuts_off_clients = observed.target.takes_writes() && observed.target_traffic == Traffic::Here;
@@ -69,8 +71,8 @@ impl Reinstatement {
         });
         // A name that is on its way to a region which cannot be fenced takes the clients there for a while, whatever
         // follows. They would find that region without what they had written here, so the name is called back first.
-        if let Some(run) = begun_move(inputs, direction).filter(|_| !observed.target.answers()) {
-            run.routes_under_way().for_each(|route| move_before_promotions(&mut plan, route));
+        for name in sent.iter().filter(|name| !evidence(inputs, now, name.direction).target.answers()) {
+            move_before_promotions(&mut plan, name.step);
         }
         plan.name = PlanName::new(format!("{}@reinstate", plan.name));
         plan.point_of_no_return = None;

@@ -8,8 +8,9 @@ use crate::decide::regions::stored::Direction;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
-use crate::model::{AbortCause, ActionSpec, EffectKind, JournalEntry, Now, RunId, ServiceName, StepEnd};
+use crate::model::{AbortCause, ActionSpec, EffectKind, JournalEntry, Now, RunId, ServiceName, StepEnd, StopReason};
 use crate::notify::context::Emitter;
+use crate::plan::ancestors;
 use crate::plan::moves::{effect, gates, interrupts, is_same_move, preparations, steps_before};
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
@@ -83,7 +84,14 @@ impl Barriers {
             let routes = driver.shared.iter().filter(|shared| is_route_of_other_member(ledger, run, shared));
             let mut unready =
                 driver.delegated.iter().chain(routes).filter(|own| !run.is_step_ready(own.step)).peekable();
-            if unready.peek().is_none() || !can_advance(ledger, driver, run) {
+            if unready.peek().is_none() {
+                continue;
+            }
+            if !can_advance(ledger, driver, run) {
+                if awaits_only_lead(inputs, now, drivers, run) {
+                    let routes = unready.filter(|shared| is_route_of_other_member(ledger, run, shared));
+                    barriers.unprepared.extend(routes.map(|shared| (shared.with.clone(), run.id.clone())));
+                }
                 continue;
             }
             let is_given_up = is_given_up(inputs, now, driver, run);
@@ -174,17 +182,29 @@ fn can_advance(ledger: &Ledger, driver: &Driver, run: &RunLedger) -> bool {
     run.abort.is_none() && free_steps(ledger, driver, run).next().is_some()
 }
 
+/// True if a run that cannot advance will do so once its lead has, as while the standby of their database catches up.
+///
+/// A third member that has only this run's name is no part of that wait, and must not send the clients to the standby
+/// meanwhile (right.toml: "a name waits for the database").
+fn awaits_only_lead(inputs: Inputs<'_>, now: Now, drivers: &[Driver], run: &RunLedger) -> bool {
+    let Some(lead) = inputs.ledger.lead_of(run).filter(|_| run.abort.is_none()) else { return false };
+    drivers
+        .iter()
+        .find(|driver| driver.run == lead.id)
+        .is_some_and(|driver| can_advance(inputs.ledger, driver, lead) && !is_given_up(inputs, now, driver, lead))
+}
+
 fn is_route(run: &RunLedger, step: StepIndex) -> bool {
     effect(&run.plan.steps[step]) == Some(EffectKind::Route)
 }
 
-/// Lets each member change a name itself, if the one that was to do so for both is given up.
+/// Lets each member change a name or promote a server itself, if the one that was to do so for both is given up.
 ///
-/// The wait is turned around, so that two runs never change the name at once: the other one takes the result when this
+/// The wait is turned around, so that two runs never make the change at once: the other one takes the result when this
 /// has finished. The journal need not know. After a restart the other run is still given up, or finds that result.
-pub(crate) fn take_over_routes(inputs: Inputs<'_>, now: Now, drivers: &mut [Driver], barriers: &Barriers) {
+pub(crate) fn take_over_steps(inputs: Inputs<'_>, now: Now, drivers: &mut [Driver], barriers: &Barriers) {
     for position in 0..drivers.len() {
-        let Some((edge, owner)) = abandoned_route(inputs, now, drivers, &drivers[position], barriers) else { continue };
+        let Some((edge, owner)) = abandoned_step(inputs, now, drivers, &drivers[position], barriers) else { continue };
         let (other_step, turned) = (edge.with.1, (drivers[position].run.clone(), edge.step));
         let earlier = drivers[owner].shared.iter().filter(|shared| shared.step == other_step);
         let earlier: Vec<_> = earlier.map(|shared| SharedStep { step: edge.step, with: shared.with.clone() }).collect();
@@ -200,8 +220,8 @@ pub(crate) fn take_over_routes(inputs: Inputs<'_>, now: Now, drivers: &mut [Driv
     }
 }
 
-/// Returns a change of the traffic for which this driver is ready, and the position of the driver that will not make it.
-fn abandoned_route(
+/// Returns a common step for which this driver is ready, and the position of the driver that will not make it.
+fn abandoned_step(
     inputs: Inputs<'_>,
     now: Now,
     drivers: &[Driver],
@@ -216,11 +236,18 @@ fn abandoned_route(
     let of_members = driver.shared.iter().filter(|shared| is_route_of_other_member(ledger, run, shared));
     driver.delegated.iter().chain(of_members).find_map(|edge| {
         let (other, other_step) = (ledger.runs.get(&edge.with.0)?, edge.with.1);
-        let is_open = is_route(run, edge.step)
+        let can_take_over = match effect(&run.plan.steps[edge.step]) {
+            Some(EffectKind::Route) => {
+                let is_at_gate = other.guard_stop(other_step).is_some_and(|stop| stop.reason == StopReason::TargetDown);
+                is_at_gate || !other.is_step_ready(other_step)
+            }
+            Some(EffectKind::Promote) => may_promote_in_place_of(other, other_step),
+            _ => false,
+        };
+        let is_open = can_take_over
             && run.is_step_ready(edge.step)
             && !run.steps[edge.step].is_finished()
             && ledger.is_active(&other.id)
-            && !other.is_step_ready(other_step)
             // A third member may be on its way.
             && !barriers.holds(&other.id, other_step);
         if !is_open || !run.restores_service() {
@@ -229,6 +256,23 @@ fn abandoned_route(
         let owner = drivers.iter().position(|driver| driver.run == other.id)?;
         is_given_up(inputs, now, &drivers[owner], other).then(|| (edge.clone(), owner))
     })
+}
+
+/// True if another member may make a promotion that the lead does not get to, or that is refused only to the lead. The lead
+/// may have lost a database of its own in the target, or its login may lack a privilege (right.toml: "a member promotes").
+///
+/// The lead must have nothing left to do that makes the promotion safe, such as a fence or a step of the owner's. And it
+/// must have no fence that an abort would lift, because it does not know of the promotion until it gets there itself.
+fn may_promote_in_place_of(lead: &RunLedger, step: StepIndex) -> bool {
+    let is_refused = lead.refusals(step).is_some() && lead.guard_stop(step).is_none();
+    let earlier = ancestors(&lead.plan, &lead.plan.steps[step].name);
+    let mut earlier = lead.step_indexes().filter(|other| earlier.contains(&lead.plan.steps[*other].name));
+    let is_promotion = |other: StepIndex| effect(&lead.plan.steps[other]) == Some(EffectKind::Promote);
+    lead.abort.is_none()
+        && (is_refused || !lead.is_step_ready(step))
+        && earlier.all(|other| lead.steps[other].is_finished() || is_promotion(other))
+        && lead.stops.is_empty()
+        && (lead.past_no_return() || !lead.steps_with(EffectKind::Fence).any(|fence| lead.may_have_changed(fence)))
 }
 
 /// Ends a step with the result that the lead had. Returns false if it has none yet.
@@ -312,14 +356,8 @@ pub(crate) fn abort_together(cx: &mut RunContext<'_>, now: Now, id: &RunId) -> b
         && cx.decider.units().shares_only_traffic(&lead.service, &run.service)
         && !run.promotions().all(|step| run.is_done(step));
     let is_reversible = lead.is_switchover() && lead.ended.is_none() && (!has_promoted || would_strand);
-    // The database leaves again with the lead's service, so the clients of this one would arrive at a former primary.
-    let leaves_target = |next: &RunLedger| {
-        let shares_database = !cx.decider.units().shares_only_traffic(&lead.service, &run.service);
-        next.is_reinstatement()
-            || (shares_database && next.purpose.is_manual() && next.moves() && next.scenario != lead.scenario)
-    };
-    let is_taken_back =
-        !run.is_recovered() && cx.journal.ledger().active_run_of(&lead.service).is_some_and(leaves_target);
+    let is_taken_back = !run.is_recovered()
+        && cx.journal.ledger().active_run_of(&lead.service).is_some_and(RunLedger::is_reinstatement);
     let (aborted, affected) = match (&lead.abort, &run.abort) {
         (Some(_), None) if !run.has_routed() || is_taken_back || run.is_reinstatement() => (lead, run),
         (None, Some(_)) if is_reversible => (run, lead),

@@ -5,10 +5,11 @@
 //! |---|---|---|
 //! | a fence, a resize or a rejoin of the same server | (a rejoin need not be) | that run is ended, and stays owed |
 //! | a member that still prepares for a common step | and is down in every region | the step begins without it |
-//! | a member that is to change a name for both | and is down in every region | this run changes the name |
+//! | a member that is to change a name or to promote a server for both | and is down in every region | this run does so |
+//! | another service that is to promote a database which both can do without | (it need not be) | the step fails, and a resize takes over |
 //! | an aborted move that undoes its steps | at a target that is silent | that run ends (`undo`), and the decision sets right what is left |
 //!
-//! No step is ever skipped for that. A run that goes on makes its own fences, and passes its own gates.
+//! No step that the service needs is ever skipped for that. A run that goes on makes its own fences, and passes its own gates.
 
 use crate::decide::context::Inputs;
 use crate::decide::placement::choices::own_choice;
@@ -26,7 +27,10 @@ use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
 use crate::run::guards::evaluate::{CheckContext, RunGuards};
 use crate::run::state::driver::Driver;
+use crate::run::steps::end::fail_step;
+use crate::run::steps::retry::time_limit;
 use crate::wording::endings::AbortReason;
+use crate::wording::steps::StepFailure;
 
 /// Returns the open steps that wait for no other run.
 pub(super) fn free_steps(ledger: &Ledger, driver: &Driver, run: &RunLedger) -> impl Iterator<Item = StepIndex> {
@@ -52,6 +56,26 @@ pub(crate) fn displace_upkeep(cx: &mut RunContext<'_>, now: Now, driver: &Driver
     // A resize that is superseded has not failed.
     let cause = if other.is_resize() { AbortCause::Superseded { reason } } else { AbortCause::GaveWay { reason } };
     abandon(cx, now, &other.id.clone(), cause)
+}
+
+/// Fails the promotion of an optional database that another service has not got to in time. Returns true if it did.
+///
+/// That service may have lost a database of its own in the target. This one would stay down for a cache that it can do
+/// without (right.toml: "an optional part holds nobody").
+pub(crate) fn give_up_optional_part(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex) -> bool {
+    let run = cx.journal.run(&driver.run);
+    let Some((other, other_step)) = driver.waits_for(cx.journal.ledger(), index) else { return false };
+    let terms = &run.plan.steps[index].terms;
+    let is_due = terms.adjustment().is_some_and(|own| own.change == AdjustmentKind::Promote)
+        && run.has_outage()
+        && !run.is_resize()
+        && !other.is_step_ready(other_step)
+        && now.wall.since(run.ready_at(index)) >= time_limit(run, index);
+    if is_due {
+        let reason = StepFailure::HeldByRun(&other.id).to_string();
+        fail_step(cx, now, driver, index, reason);
+    }
+    is_due
 }
 
 /// True if the rest of the unit need not wait for this member, because that is of no use to its clients either.

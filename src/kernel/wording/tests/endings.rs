@@ -20,6 +20,7 @@ fn every_ending() {
         RouterFails { target, error: None },
         RouterFails { target, error: Some("status 403") },
         CannotFinish { target },
+        TargetRestarted { target },
         MovedByOthers { to: target },
         OutOfTime,
         UnitMoves,

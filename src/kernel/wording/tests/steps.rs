@@ -51,6 +51,7 @@ fn every_end_of_a_step() {
         ProbeNotHeld { probe, cause: None },
         NotApproved,
         NotBegun,
+        HeldByRun(run),
         NotFinished,
         DatabaseNotUp,
         TimedOut { error: Some(error) },

@@ -292,6 +292,7 @@ impl Daemon {
             awaits_router_check: !attempt.is_router_proved,
             // The fences of this world take no time.
             has_unfinished_fence: false,
+            has_target_restarted: false,
             has_stopped_workloads: world.sites[self.active].is_stopped && omitted != Some(Omitted::OwnStop),
         }
     }
@@ -489,7 +490,6 @@ impl Daemon {
             is_copy_being_overwritten: false,
             is_active_full: false,
             is_active_likely_to_fail: false,
-            has_target_restarted: false,
             is_active_silent: false,
         };
         let offered = offered_choices(&member, &for_service(&member), circumstances);

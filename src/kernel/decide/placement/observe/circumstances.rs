@@ -4,7 +4,6 @@ use crate::decide::context::Inputs;
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::fences::{fencing_move, only_makes_read_only};
 use crate::decide::placement::observe::held_up::{is_held_up, open_steps};
-use crate::decide::placement::observe::parts::has_target_restarted;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::serving::serving;
 use crate::decide::placement::offers::Circumstances;
@@ -22,7 +21,6 @@ pub(crate) fn circumstances(inputs: Inputs<'_>, now: Now, assessment: &Assessmen
         is_active_likely_to_fail: is_active_likely_to_fail(inputs, now, assessment),
         is_active_silent: Observed::new(inputs, now, assessment.direction(ACTIVE)).source() == Database::Down
             && fencing_move(inputs, now, &assessment.directions).is_some_and(|(_, run)| only_makes_read_only(run)),
-        has_target_restarted: assessment.directions.iter().any(|own| has_target_restarted(inputs, now, *own)),
     }
 }
 

@@ -76,7 +76,7 @@ pub(crate) fn lacks_process(inputs: Inputs<'_>, now: Now, direction: Direction<'
 
 /// True if the target of a move has lost what the run had done there, as by a reboot: its promoted database is held, or
 /// its started process is stopped. A run repeats no step that has ended, so only a new one can finish the move.
-pub(crate) fn has_target_restarted(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+pub(super) fn has_target_restarted(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
     let Some(run) = direction.active_move(inputs.ledger) else { return false };
     let (service, to) = (direction.service(), &direction.pair.to);
     let is_stopped_again = |process: &Process| {
@@ -88,9 +88,15 @@ pub(crate) fn has_target_restarted(inputs: Inputs<'_>, now: Now, direction: Dire
             && read_at > started_at
             && runs(inputs, now, service, process, to) == Truth::False
     };
+    // A former primary shows its fence until the first probe after the promotion that has lifted it.
+    let promoted_at = run.promotions().filter_map(|step| run.steps[step].changed).max().map(|at| now.mono_of(at));
+    let is_held_again = || {
+        let observed = Observed::new(inputs, now, direction);
+        observed.target() == Database::Fenced
+            && observed.targets().any(|target| target.is_fenced() && target.facts_at > promoted_at)
+    };
     run.promotions().all(|step| run.is_done(step))
-        && (Observed::new(inputs, now, direction).target() == Database::Fenced
-            || inputs.decider.parts().of(service).processes.iter().any(is_stopped_again))
+        && (is_held_again() || inputs.decider.parts().of(service).processes.iter().any(is_stopped_again))
 }
 
 /// Returns a process that must run in one region at a time, and runs in the direction's `to`, while `in_active` says

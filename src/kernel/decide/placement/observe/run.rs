@@ -7,7 +7,7 @@ use crate::decide::guards::target::data_loss_hold;
 use crate::decide::placement::observe::fault::MIN_SWITCHOVER_TIME;
 use crate::decide::placement::observe::fences::has_source_died;
 use crate::decide::placement::observe::held_up::overrun_time;
-use crate::decide::placement::observe::parts::{lacks_process, machines};
+use crate::decide::placement::observe::parts::{has_target_restarted, lacks_process, machines};
 use crate::decide::placement::observe::progress::{arrived_member, progress};
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::service_state::{
@@ -143,6 +143,7 @@ impl<'a> Watch<'a> {
             is_acceptance_outdated: self.is_acceptance_outdated(),
             awaits_router_check: self.open_steps().any(|step| is_router_check(&run.plan.steps[step])),
             has_unfinished_fence: self.has_unfinished_fence(),
+            has_target_restarted: has_target_restarted(self.inputs, self.now, self.direction),
             has_stopped_workloads: run.has_resized(&AdjustmentKind::Stop.in_region(&self.direction.pair.from))
                 || self.has_source_only_rebooted(progress),
         }

@@ -192,6 +192,14 @@ impl Meter<'_> {
         if target.is_promoted_for_good() || may_have_returned_with_less(source, target) {
             return Amount::Unknown;
         }
+        // Each attempt of the promotion has been refused, or has had no effect yet.
+        let is_still_standby = target.role() == Some(Role::Replica)
+            && target.health() == Some(Health::Up)
+            && target.has_current_facts(self.now.mono)
+            && target.facts_at > Some(self.own_writes_end(run));
+        if is_still_standby && target.log_history.is_empty() {
+            return Amount::None;
+        }
         let (since, is_exposed) = (self.own_writes_end(run), self.is_exposed());
         let (observations, span) = target.log_history.writes_since(since);
         match observations {

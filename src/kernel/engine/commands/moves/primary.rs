@@ -7,7 +7,7 @@ use crate::decide::placement::amount::Amount;
 use crate::decide::placement::choices::Obstacle;
 use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::observe::fences::fencing_move;
-use crate::decide::placement::observe::parts::{has_target_restarted, processes_to_start};
+use crate::decide::placement::observe::parts::processes_to_start;
 use crate::decide::placement::observe::progress::arrived_member;
 use crate::decide::placement::observe::servers::missing_databases;
 use crate::decide::placement::observe::{Assessment, assess};
@@ -15,11 +15,11 @@ use crate::decide::placement::offers::is_stay_contested;
 use crate::decide::placement::service_state::{
     ACTIVE, Data, Database, MoveKind, MoveProgress, MoveStage, RegionId, Traffic,
 };
-use crate::decide::regions::stored::{Direction, active_directions, store_abandoned, store_pending};
+use crate::decide::regions::stored::{Direction, active_directions, store_abandoned};
 use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change, with_smaller_loss};
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, OperatorCommand, Refusal};
-use crate::journal::state::run::{RunLedger, StepState};
+use crate::journal::state::run::RunLedger;
 use crate::journal::writer::require_recorded;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{
@@ -29,6 +29,7 @@ use crate::plan::router_check::is_router_check;
 use crate::run::context::RunContext;
 use crate::run::drive::drive;
 use crate::run::placement::ending::dismiss;
+use crate::run::placement::kept_target::KeptTarget;
 use crate::run::placement::reinstate::Reinstatement;
 use crate::run::placement::take_part::join_unit;
 use crate::run::placement::unit_return::{departing_members, recalls_of_others};
@@ -206,7 +207,7 @@ pub(crate) fn check_order(
     let is_on_its_way = member.current_move().zip(run).is_some_and(|(current, run)| {
         let is_failover = matches!(current.kind, MoveKind::Failover | MoveKind::Ordered);
         current.to == region
-            && !has_target_restarted(inputs, now, direction)
+            && !current.has_target_restarted
             && current.progress == MoveProgress::Advancing
             && (is_failover || current.stage >= MoveStage::Promoted)
             && run.abort.is_none()
@@ -255,6 +256,9 @@ pub(crate) fn way_back_of_unit<'a>(
 }
 
 /// Like [`replace_run`], for a move along this direction. If the run led there too, its target is not given up.
+///
+/// The members that are taking the same database elsewhere end their runs too, even if they have sent their clients. They
+/// would arrive at a former primary, and be down behind its fence (right.toml: "an order takes the whole unit").
 pub(crate) fn make_way(
     cx: &mut RunContext<'_>,
     now: Now,
@@ -263,19 +267,24 @@ pub(crate) fn make_way(
     direction: Direction<'_>,
 ) -> Result<(), Refusal> {
     let ledger = cx.journal.ledger();
-    let mut kept = Vec::new();
-    for member in direction.moving_along(cx.settings, cx.inputs()).into_iter().chain([direction]) {
-        let Some(own) = member.active_move(ledger).filter(|own| own.may_have_promoted()) else { continue };
-        // It must end at once, or its target would be fenced before the command is repeated.
-        if own.steps.iter().any(|step| step.state == StepState::Intended) {
-            return Err(Refusal::new(MoveRefusal::ReplacedRunInCall { run }));
+    let mut astray = Vec::new();
+    for member in direction.moving_along(cx.settings, cx.inputs()) {
+        if !cx.decider.units().shares_only_traffic(direction.service(), member.service()) {
+            let others = active_directions(cx.settings, cx.inputs(), member.service());
+            let others = others.into_iter().filter(|other| other.index != member.index);
+            astray.extend(others.filter_map(|other| other.active_move(ledger)).map(|own| own.id.clone()));
         }
-        kept.push((member, member.pending(ledger).cloned()));
     }
+    let target =
+        KeptTarget::of_unit(cx, direction).ok_or_else(|| Refusal::new(MoveRefusal::ReplacedRunInCall { run }))?;
     let replaced = replace_run(cx, now, run, by, &direction.pair.to);
-    for (member, pending) in kept {
-        require_recorded(store_pending(&mut cx.decide_context(), now, member, pending))?;
+    for own in astray {
+        if cx.journal.ledger().is_active(&own) {
+            dismiss(cx, now, &own, superseded_by(by, &direction.pair.to));
+            drive(cx, now);
+        }
     }
+    require_recorded(target.restore(cx, now))?;
     replaced
 }
 
