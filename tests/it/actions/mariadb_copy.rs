@@ -150,6 +150,42 @@ async fn mariadb_copy_has_tables_whose_names_are_alike_and_every_system_table() 
     Ok(())
 }
 
+/// An owner has converted the slow log, lowered the largest packet, and has many time zones.
+#[tokio::test(flavor = "multi_thread")]
+async fn mariadb_copy_passes_over_the_log_tables_and_fits_a_small_packet() -> Result<()> {
+    let ([primary, replica], dir) = (pair_with_purged_log(Product::Mariadb).await?, scratch_dir("stranded")?);
+    let setup = "SET sql_log_bin = 0; ALTER TABLE mysql.slow_log ENGINE = MyISAM; SET GLOBAL log_output = 'TABLE', \
+        GLOBAL slow_query_log = 1, GLOBAL max_allowed_packet = 1048576";
+    let zones: Vec<String> = (0..150_000).map(|time| format!("(1,{time},1)")).collect();
+    primary
+        .sql(&format!("SET sql_log_bin = 0; INSERT INTO mysql.time_zone_transition VALUES {}", zones.join(",")))
+        .await?;
+    for server in [&primary, &replica] {
+        server.sql(setup).await?;
+    }
+    action("rejoin", json!({ "url": replica.url(), "source": primary.url(), "save_to": dir.path() })).run().await?;
+    assert_eq!(rows(&replica, "SELECT COUNT(*) FROM mysql.time_zone_transition").await?, [["150000"]]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mariadb_copy_keeps_an_emoji_as_a_default_and_refuses_it_as_a_label() -> Result<()> {
+    let ([primary, replica], dir) = (pair_with_purged_log(Product::Mariadb).await?, scratch_dir("stranded")?);
+    let rejoin = || action("rejoin", json!({ "url": replica.url(), "source": primary.url(), "save_to": dir.path() }));
+    let create = "SET NAMES utf8mb4; CREATE TABLE shop.likes (icon VARCHAR(9) NOT NULL DEFAULT 'a😀', \
+        asked ENUM('why?', 'no'), mood ENUM('no', '😀')) CHARACTER SET utf8mb4";
+    primary.sql(create).await?;
+    let refusal = expect_refused(rejoin().apply().await, false)?;
+    ensure!(refusal.contains("a label of the column shop.likes.mood"), "{refusal}");
+    assert_eq!(replica.ids().await?, [771]);
+
+    primary.sql("ALTER TABLE shop.likes DROP mood").await?;
+    rejoin().run().await?;
+    replica.sql("SET sql_log_bin = 0; INSERT INTO shop.likes () VALUES ()").await?;
+    assert_eq!(rows(&replica, "SELECT HEX(icon) FROM shop.likes").await?, [["61F09F9880"]]);
+    Ok(())
+}
+
 /// The replica is frozen until the migration has ended, so the copy cannot have released its lock by finishing the table.
 #[tokio::test(flavor = "multi_thread")]
 async fn mariadb_copy_gives_way_to_a_migration() -> Result<()> {

@@ -8,9 +8,10 @@ use std::io;
 use tokio::io::AsyncReadExt;
 use tokio::process::Command;
 
-use super::exchange::unless_silent;
+use super::exchange::{connect_reader, unless_silent};
 use super::plain_tables::PlainTables;
 use super::programs::{DUMP, command, finish};
+use super::wide_characters;
 use crate::mysql::client::{Session, setup};
 use crate::sdk::host::process::Running;
 
@@ -48,7 +49,9 @@ pub(super) struct Definitions {
 
 impl Definitions {
     pub(super) async fn read(server: &Session, ignored_views: &[String]) -> io::Result<Self> {
-        let plain = PlainTables::read(server, &LOCAL_TABLES, MAX_DEFINITION_BYTES).await?;
+        let mut reader = connect_reader(server).await?;
+        let corrections = wide_characters::corrections(&mut reader).await?;
+        let plain = PlainTables::read(reader, &LOCAL_TABLES, MAX_DEFINITION_BYTES).await?;
         let read = async |options: &[&str], written: &[String]| {
             let ignored = ignored_views.iter().chain(written).map(String::as_str).chain(LOCAL_TABLES);
             let mut command = command(DUMP, server).map_err(io::Error::other)?;
@@ -72,6 +75,7 @@ impl Definitions {
             &schemas,
             // The statements of `mariadb-dump` change some of the settings.
             settings.as_bytes(),
+            &corrections,
             &plain.of_system.statements,
             &accounts,
         ];

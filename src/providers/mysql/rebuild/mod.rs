@@ -19,6 +19,7 @@ mod snapshot;
 mod staging;
 pub(super) mod steps;
 mod table;
+mod wide_characters;
 
 use crate::mysql::client::error::ClientError;
 use crate::mysql::client::{Flavor, Session};

@@ -9,11 +9,11 @@ use std::io;
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Row};
 
-use super::exchange::{answer, connect_reader};
+use super::exchange::answer;
 use super::rows::Inserts;
 use super::snapshot::{list_tables, values_of};
 use super::table::Table;
-use crate::mysql::client::{Session, quote_identifier};
+use crate::mysql::client::quote_identifier;
 
 /// Selects each ordinary table, and whether it has a trigger.
 ///
@@ -32,6 +32,8 @@ const STATEMENTS_PER_QUERY: usize = 200;
 const BATCH_BYTES: usize = 256 << 10;
 /// A table that calls one of these needs its sequence, which `mariadb-dump` creates.
 const SEQUENCE_FUNCTIONS: [&[u8]; 3] = [b"nextval(", b"lastval(", b"setval("];
+/// The server lets nobody drop or fill these, whatever their engine.
+const LOG_TABLES: [&str; 2] = ["mysql.general_log", "mysql.slow_log"];
 const SYSTEM_SCHEMA: &str = "mysql";
 
 pub(super) struct PlainTables {
@@ -50,12 +52,11 @@ pub(super) struct Written {
 
 impl PlainTables {
     /// Reads all but the tables `left_out`. Fails if either part has more than `max_bytes`.
-    pub(super) async fn read(server: &Session, left_out: &[&str], max_bytes: u64) -> io::Result<Self> {
-        let mut reader = connect_reader(server).await?;
+    pub(super) async fn read(mut reader: Conn, left_out: &[&str], max_bytes: u64) -> io::Result<Self> {
         let (mut of_user, mut of_system, mut without_triggers) = (Vec::new(), BTreeSet::new(), Vec::new());
         for (schema, name, has_trigger) in answer(reader.query::<(String, String, bool), _>(ORDINARY_TABLES)).await? {
             let full_name = format!("{schema}.{name}");
-            if !full_name.is_ascii() || left_out.contains(&full_name.as_str()) {
+            if !full_name.is_ascii() || left_out.iter().chain(&LOG_TABLES).any(|other| *other == full_name) {
                 continue;
             }
             if schema == SYSTEM_SCHEMA {

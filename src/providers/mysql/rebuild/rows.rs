@@ -9,8 +9,9 @@ use super::digest::Digest;
 use super::staging::Staging;
 use super::table::{Encoding, Table};
 
-/// A statement ends when it has this size. Each costs the loader a round trip.
-const STATEMENT_BYTES: usize = 1 << 20;
+/// A statement of several rows stays below this size, and so fits a `max_allowed_packet` of 1 MiB beside its table's definition.
+/// Each costs the loader a round trip.
+const STATEMENT_BYTES: usize = 960 << 10;
 /// A row with more bytes is sent in pieces of this size. In hexadecimal they are twice as long.
 const PIECE_BYTES: usize = 1 << 20;
 /// The values of such a row that are shorter stay in its statement.
@@ -102,22 +103,27 @@ impl<'a> Inserts<'a> {
     pub(super) fn add(&mut self, row: &[Option<&[u8]>]) -> Vec<u8> {
         let is_large = row.iter().flatten().map(|value| value.len()).sum::<usize>() > PIECE_BYTES;
         let mut complete = if is_large { self.end_statement() } else { Vec::new() };
-        self.open.extend_from_slice(if self.open.is_empty() { self.head.as_bytes() } else { b",\n" });
+        let mut values = Vec::new();
         for (index, (column, value)) in self.table.stored().zip(row).enumerate() {
-            self.open.push(if index == 0 { b'(' } else { b',' });
+            values.push(if index == 0 { b'(' } else { b',' });
             match value {
-                None => self.open.extend_from_slice(b"NULL"),
+                None => values.extend_from_slice(b"NULL"),
                 Some(value) if is_large && value.len() > SHORT_VALUE_BYTES => {
                     let variable = format!("@value{index}");
                     write_in_pieces(&variable, value, &mut complete);
-                    self.open.extend_from_slice(variable.as_bytes());
+                    values.extend_from_slice(variable.as_bytes());
                 }
-                Some(value) => write_literal(column.encoding, value, &mut self.open),
+                Some(value) => write_literal(column.encoding, value, &mut values),
             }
         }
-        self.open.push(b')');
+        values.push(b')');
+        if self.open.len() + values.len() > STATEMENT_BYTES {
+            complete.append(&mut self.end_statement());
+        }
+        self.open.extend_from_slice(if self.open.is_empty() { self.head.as_bytes() } else { b",\n" });
+        self.open.append(&mut values);
         // The next large row uses the same variables.
-        if is_large || self.open.len() >= STATEMENT_BYTES {
+        if is_large {
             complete.append(&mut self.end_statement());
         }
         complete
