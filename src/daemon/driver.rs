@@ -374,7 +374,9 @@ impl EngineDriver {
     }
 
     fn log_in_early(&mut self) {
-        self.early_logins.start_due(self.engine.settings(), self.engine.ledger(), &self.adapters.executor);
+        for login in self.early_logins.take_due(self.engine.settings(), self.engine.ledger()) {
+            self.adapters.executor.log_in(login);
+        }
     }
 
     /// Writes records and notices in one transaction.

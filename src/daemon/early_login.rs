@@ -3,52 +3,56 @@
 //! A login takes four to six round trips. At a distance, that is more than the promotion itself.
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::time::{Duration, Instant};
 
-use super::executor::Executor;
 use kernel::journal::state::incident::Incident;
 use kernel::journal::state::ledger::Ledger;
-use kernel::model::{ActionKind, ActionSpec, EffectKind, Plan, PolicyDecision, ScenarioName, Settings};
+use kernel::model::{EffectKind, Plan, PolicyDecision, ScenarioName, Settings};
 use providers::registry::possible_step_actions;
+use providers::sdk::traits::EarlyLogin;
 
 /// The executor drops a session that no run has taken after twice this time.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(15);
 
 #[derive(Default)]
 pub(super) struct EarlyLogins {
-    /// The scenarios for which the daemon has logged in recently.
-    logged_in_at: HashMap<ScenarioName, Instant>,
-    /// Thousands of steps have the same kind, and a regional outage must not wait until each is parsed.
-    keeps_session: HashMap<ActionKind, bool>,
+    /// The scenarios whose plans have been read recently.
+    scenarios: HashMap<ScenarioName, Instant>,
+    /// The servers with a recent login. Dozens of services may share one, and must not use up its connections.
+    servers: HashMap<String, Instant>,
 }
 
 impl EarlyLogins {
-    /// Starts the logins that are due.
-    pub(super) fn start_due(&mut self, settings: &Settings, ledger: &Ledger, executor: &Executor) {
-        self.logged_in_at.retain(|_, at| at.elapsed() < RENEWAL_INTERVAL);
+    /// Returns the logins that are due.
+    pub(super) fn take_due(&mut self, settings: &Settings, ledger: &Ledger) -> Vec<EarlyLogin> {
+        let now = Instant::now();
+        self.scenarios.retain(|_, at| now < *at + RENEWAL_INTERVAL);
+        self.servers.retain(|_, at| now < *at + RENEWAL_INTERVAL);
+        let mut due = Vec::new();
         for incident in ledger.open_incidents().filter(|incident| may_start_run(incident)) {
-            if self.logged_in_at.contains_key(&incident.scenario) {
+            if self.scenarios.contains_key(&incident.scenario) {
                 continue;
             }
-            self.logged_in_at.insert(incident.scenario.clone(), Instant::now());
+            self.scenarios.insert(incident.scenario.clone(), now);
             let plan =
                 settings.scenario(&incident.scenario).and_then(|scenario| settings.plan(scenario.plan.as_ref()?));
-            let Some(plan) = plan else { continue };
-            for step in &plan.steps {
-                if let Some(spec) = step.work.action().filter(|spec| self.promotes_by_session(plan, spec)) {
-                    executor.log_in(step.name.clone(), spec.clone());
+            for login in plan.into_iter().flat_map(logins_of) {
+                if let Entry::Vacant(server) = self.servers.entry(login.server.clone()) {
+                    server.insert(now);
+                    due.push(login);
                 }
             }
         }
+        due
     }
+}
 
-    fn promotes_by_session(&mut self, plan: &Plan, spec: &ActionSpec) -> bool {
-        let is_declared = || {
-            let actions = possible_step_actions(spec, &plan.parameters).unwrap_or_default();
-            actions.iter().any(|action| action.parameters().keeps_session())
-        };
-        spec.effect == EffectKind::Promote && *self.keeps_session.entry(spec.kind.clone()).or_insert_with(is_declared)
-    }
+fn logins_of(plan: &Plan) -> impl Iterator<Item = EarlyLogin> {
+    let promotions =
+        plan.steps.iter().filter_map(|step| step.work.action()).filter(|spec| spec.effect == EffectKind::Promote);
+    let actions = promotions.flat_map(|spec| possible_step_actions(spec, &plan.parameters).unwrap_or_default());
+    actions.filter_map(|action| action.parameters().early_login())
 }
 
 fn may_start_run(incident: &Incident) -> bool {

@@ -12,22 +12,17 @@ use tokio::task::AbortHandle;
 use super::drill_guard::Production;
 use crate::store::crash;
 use kernel::journal::state::ledger::Ledger;
-use kernel::model::{
-    ActionSpec, Applied, Blocker, CallId, CallOutcome, Epoch, Observed, Phase, StepCall, StepName, Verified,
-};
+use kernel::model::{Applied, Blocker, CallId, CallOutcome, Epoch, Observed, Phase, StepCall, Verified};
 use providers::postgres::backup::local_copies::LocalCopies;
 use providers::sdk::action::progress::with_progress;
 use providers::sdk::clients::{Clients, with_urgency};
-use providers::sdk::traits::{ActionContext, AnyAction, Authority, CallState, Denied, Kept};
+use providers::sdk::traits::{ActionContext, AnyAction, Authority, CallState, Denied, EarlyLogin, Kept};
 
 /// Minimum interval between verification polls.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Minimum interval between a verification's progress reports.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
-
-/// The time that a login before a run may take.
-const EARLY_LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Interval between removals of the files of old jobs.
 const JOB_CLEANUP_INTERVAL: Duration = Duration::from_secs(3600);
@@ -77,15 +72,6 @@ impl Authority for CallAuthority {
 
     fn call_state(&self) -> Option<&CallState> {
         Some(&self.state)
-    }
-}
-
-/// The authority of a call that no run has asked for.
-struct ReadOnly;
-
-impl Authority for ReadOnly {
-    fn permit(&self, _epoch: Epoch) -> Result<(), Denied> {
-        Err(Denied::StoreInDoubt("no run has started, so nothing is changed".into()))
     }
 }
 
@@ -157,16 +143,9 @@ impl Executor {
         });
     }
 
-    /// Observes a step outside any run, so that the run finds its session. If that fails, the run logs in itself.
-    pub(super) fn log_in(&self, step: StepName, spec: ActionSpec) {
-        let clients = Arc::clone(&self.clients);
-        let authority = CallAuthority::issue(Arc::new(ReadOnly), Arc::clone(&self.kept));
-        tokio::spawn(async move {
-            let Ok(action) = providers::registry::build(&spec, &clients) else { return };
-            let deadline = Instant::now() + EARLY_LOGIN_TIMEOUT;
-            let context = ActionContext { run: None, step, epoch: Epoch(0), attempt: 1, deadline, authority };
-            let _observed = tokio::time::timeout_at(deadline.into(), action.observe(&context)).await;
-        });
+    /// Logs in for a run that may follow.
+    pub(super) fn log_in(&self, login: EarlyLogin) {
+        tokio::spawn(login.run(Arc::clone(&self.kept)));
     }
 
     /// Marks a call's outcome as received. Until then the call counts as in flight, so that a daemon never exits while

@@ -99,7 +99,7 @@ impl RequiredPermissions for MysqlPromote {
 }
 
 impl Parameters for MysqlPromote {
-    metadata!(measures = true, keeps_session = true);
+    metadata!(measures = true);
     metadata!(effect = EffectKind::Promote, works = true, estimate = HumanDuration::secs(5));
 
     fn service(&self) -> Option<String> {

@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::agent::client::AgentAddress;
+use crate::postgres::client::spare;
 use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::parameters::{display_url, validate_service};
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement};
@@ -16,6 +17,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::config::secret_validators;
 use crate::sdk::config::validators::{validate_file, validate_nonzero};
 use crate::sdk::config::values::secret::SecretText;
+use crate::sdk::traits::EarlyLogin;
 use crate::{Output, Parameters};
 use model::{EffectKind, HumanDuration, Repeat, ResourceKind, Syntax, Touch};
 
@@ -64,10 +66,14 @@ impl RequiredPermissions for PostgresPromote {
 }
 
 impl Parameters for PostgresPromote {
-    metadata!(effect = EffectKind::Promote, estimate = HumanDuration::secs(5), keeps_session = true);
+    metadata!(effect = EffectKind::Promote, estimate = HumanDuration::secs(5));
 
     fn service(&self) -> Option<String> {
         Some(self.service.clone().unwrap_or_else(|| "postgres".into()))
+    }
+
+    fn early_login(&self) -> Option<EarlyLogin> {
+        spare::early_login(&self.url, self.ca_file.as_deref())
     }
 
     fn target(&self) -> String {

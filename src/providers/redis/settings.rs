@@ -44,7 +44,7 @@ impl RequiredPermissions for RedisPromote {
 }
 
 impl Parameters for RedisPromote {
-    metadata!(effect = EffectKind::Promote, estimate = HumanDuration::secs(1), keeps_session = true);
+    metadata!(effect = EffectKind::Promote, estimate = HumanDuration::secs(1));
 
     fn service(&self) -> Option<String> {
         Some(self.service.clone().unwrap_or_else(|| "redis".into()))

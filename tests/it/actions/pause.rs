@@ -4,16 +4,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use serde_json::json;
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
 
 use super::{ActionUnderTest, clients, expect_accepted, expect_not_done};
 use fleet::inject::line::{Line, RoundTrips};
 use fleet::inject::proxy::Proxy;
+use fleet::scratch_dir;
 use fleet::servers::mysql::{Mysql, Product};
-use fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
+use fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions, query};
 use fleet::servers::redis::{Redis, RedisOptions};
 use kernel::model::Epoch;
-use providers::sdk::traits::{Authority, CallState, Denied};
+use providers::postgres::PostgresPromote;
+use providers::sdk::action::parameters::Parameters;
+use providers::sdk::traits::{Authority, CallState, Denied, Kept};
 
 /// Long enough for a busy machine to send together what belongs together.
 const ROUND_TRIP: Duration = Duration::from_millis(150);
@@ -108,22 +112,57 @@ async fn postgres_without_agent_pauses_for_no_login() -> Result<()> {
     Ok(())
 }
 
-/// The daemon observes the step while the outage is being confirmed, and the run takes that session.
+/// Returns a promotion for which the daemon has logged in, as it does while an outage is being confirmed.
+async fn after_early_login(url: Value) -> Result<ActionUnderTest> {
+    let (params, kept) = (json!({ "url": url, "lift_fence": true }), Arc::new(Kept::default()));
+    let login = serde_json::from_value::<PostgresPromote>(params.clone())?.early_login().context("no early login")?;
+    login.run(Arc::clone(&kept)).await;
+    let mut promote = ActionUnderTest::new("postgres.promote", params, &Arc::new(clients()));
+    promote.context.authority = Arc::new(OneRun(CallState::start(kept)));
+    Ok(promote)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn postgres_is_promoted_in_two_round_trips_after_an_early_login() -> Result<()> {
     let (mut daemon, primary) = (FarDaemon::default(), Postgres::primary(PgOptions::default()).await?);
     let standby = primary.standby(StandbyOptions::default()).await?;
-    let [_, _, mut promote] = steps("postgres", "source", [primary.url(), daemon.reach(&standby.url()).await?]);
-    promote.context.authority = Arc::new(OneRun(CallState::start(Arc::default())));
-    let run = promote.context.run.take();
-    expect_not_done(promote.observe().await)?;
-    let before = daemon.round_trips();
-    promote.context.run = run;
+    let promote = after_early_login(daemon.reach(&standby.url()).await?.into()).await?;
+    let logged_in = daemon.counter.number_of("set_config").unwrap_or(daemon.round_trips());
     promote.run().await?;
-    assert_eq!(daemon.counter.number_of("pg_promote(false)"), Some(before + 2));
+    let promoted = daemon.counter.number_of("pg_promote(false)").context("no promotion")?;
+    assert!(promoted <= logged_in + 2, "{logged_in} and {promoted}");
     let epochs = "SELECT count(*)::text FROM pg_file_settings WHERE name LIKE 'failoverd.epoch%'";
-    assert_eq!(fleet::servers::postgres::query(&standby.url(), epochs).await?.concat(), [Some("1".to_owned())]);
+    assert_eq!(query(&standby.url(), epochs).await?.concat(), [Some("1".to_owned())]);
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn early_login_is_dropped_when_its_url_changes() -> Result<()> {
+    let (primary, dir) = (Postgres::primary(PgOptions::default()).await?, scratch_dir("url")?);
+    let former = primary.standby(StandbyOptions::default()).await?;
+    let new = primary.standby(StandbyOptions { name: Some("new".into()), ..StandbyOptions::default() }).await?;
+    let file = dir.path().join("url");
+    std::fs::write(&file, former.url())?;
+    let promote = after_early_login(json!({ "file": file })).await?;
+    std::fs::write(&file, new.url())?;
+    promote.run().await?;
+    for (server, expected) in [(former, "t"), (new, "f")] {
+        assert_eq!(query(&server.url(), "SELECT pg_is_in_recovery()").await?.concat(), [Some(expected.to_owned())]);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn early_login_that_has_fallen_silent_is_replaced_in_the_same_call() -> Result<()> {
+    let primary = Postgres::primary(PgOptions::default()).await?;
+    let standby = primary.standby(StandbyOptions::default()).await?;
+    let promote = after_early_login(format!("{}&application_name=early", standby.url()).into()).await?;
+    let backend = query(&standby.url(), "SELECT pid FROM pg_stat_activity WHERE application_name = 'early'").await?;
+    let backend = Pid::from_raw(backend.concat().pop().flatten().context("no session")?.parse()?).context("a pid")?;
+    kill_process(backend, Signal::STOP)?;
+    let observed = promote.observe().await;
+    kill_process(backend, Signal::CONT)?;
+    expect_not_done(observed).map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]

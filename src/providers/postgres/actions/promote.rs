@@ -5,7 +5,7 @@ use std::time::Instant;
 use serde_json::Value;
 
 use crate::postgres::actions::verify_write;
-use crate::postgres::client::{Session, resume};
+use crate::postgres::client::{Session, resume, spare};
 use crate::postgres::configuration::{Configuration, alter_system, lines};
 use crate::postgres::epoch::{EpochGuard, StoredEpochs};
 use crate::postgres::manager::{RoleChange, check_unmanaged};
@@ -178,6 +178,23 @@ impl Promote {
         Ok(Inspection { state, epochs, configuration })
     }
 
+    /// Uses the session of an early login if that answers at once.
+    async fn connect_and_inspect(
+        &self,
+        context: &ActionContext,
+        deadline: Instant,
+    ) -> Result<(Session, Inspection), Failure> {
+        if let Some(spare) = spare::take(context, &self.params.url, self.params.ca_file.as_deref()).await {
+            let answer_by = deadline.min(Instant::now() + spare.patience);
+            if let Ok(inspection) = Box::pin(self.inspect_for_change(&spare.session, answer_by)).await {
+                return Ok((spare.session, inspection));
+            }
+        }
+        let session = self.connect(context, deadline).await?;
+        let inspection = Box::pin(self.inspect_for_change(&session, deadline)).await?;
+        Ok((session, inspection))
+    }
+
     /// Records the epoch, and gives the server the settings of a primary that takes writes.
     async fn change_settings(
         &self,
@@ -268,8 +285,7 @@ impl TryAction for Promote {
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let deadline = call_deadline(context, READ_TIMEOUT);
-        let session = self.connect(context, deadline).await?;
-        let inspection = self.inspect_for_change(&session, deadline).await?;
+        let (session, inspection) = self.connect_and_inspect(context, deadline).await?;
         context.keep(&self.params.url, session);
         let evidence = inspection.state.evidence.clone();
         if !inspection.state.in_recovery && !self.has_fence_to_lift(&inspection.state) {

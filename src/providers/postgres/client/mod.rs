@@ -7,6 +7,7 @@ pub(crate) mod owner;
 pub(crate) mod passfile;
 pub mod programs;
 pub(crate) mod settings;
+pub(crate) mod spare;
 
 use std::path::Path;
 use std::time::{Duration, Instant};

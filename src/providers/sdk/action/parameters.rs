@@ -32,11 +32,10 @@ pub trait Parameters {
         false
     }
 
-    /// Returns true if the action's `observe` keeps its session, so that the daemon can log in before a run begins. It is the
-    /// same for all parameters.
+    /// Returns the login that the daemon may make for this step while an outage is being confirmed.
     #[doc(hidden)]
-    fn keeps_session(&self) -> bool {
-        false
+    fn early_login(&self) -> Option<crate::sdk::traits::EarlyLogin> {
+        None
     }
 
     /// Returns the strategy for resolving an unknown outcome.

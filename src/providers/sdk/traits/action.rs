@@ -102,24 +102,26 @@ impl ActionContext {
         self.authority.call_state().map(|call| call.started)
     }
 
-    /// Leaves a value, such as a session, for the run's next phase on this server. The executor keeps that of a dry run as
-    /// a spare. Outside the executor it is dropped.
+    /// Leaves a value, such as a session, for the run's next phase on this server. Outside a run it is dropped.
     pub(crate) fn keep<T: Any + Send>(&self, server: &SecretText, value: T) {
-        if let Some(call) = self.authority.call_state() {
-            call.kept.put(self.run.as_ref(), server, value);
+        if let Some((call, run)) = self.authority.call_state().zip(self.run.as_ref()) {
+            call.kept.put(Some(run), server, value);
         }
     }
 
     /// Takes what an earlier phase has left with [`Self::keep`].
     pub(crate) fn take_kept<T: Any>(&self, server: &SecretText) -> Option<T> {
-        self.authority.call_state()?.kept.take(self.run.as_ref()?, server)
+        self.authority.call_state()?.kept.take(Some(self.run.as_ref()?), server)
+    }
+
+    /// Takes what an [`super::EarlyLogin`] has left.
+    pub(crate) fn take_spare<T: Any>(&self, server: &SecretText) -> Option<T> {
+        self.authority.call_state()?.kept.take(None, server)
     }
 
     /// Leaves what this phase has read for the step's next one, which then need not read it again.
     pub(crate) fn keep_observation<T: Any + Send>(&self, server: &SecretText, state: T) {
-        if self.run.is_some() {
-            self.keep(server, Observation { step: self.step.clone(), at: Instant::now(), state });
-        }
+        self.keep(server, Observation { step: self.step.clone(), at: Instant::now(), state });
     }
 
     /// Takes this step's observation, unless a guard or a person has held the step up since.

@@ -3,11 +3,14 @@
 //!
 //! A phase keeps a session only after it has ended well, so the one that follows an error logs in afresh.
 //!
-//! A session may also be opened before the run exists, while an outage is being confirmed. Any run takes such a spare.
+//! A session may also be opened before the run exists, while an outage is being confirmed. Any run may take such a spare.
 
 use std::any::Any;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
 
 use crate::sdk::config::SecretText;
 use crate::sdk::sync::lock;
@@ -15,7 +18,7 @@ use model::RunId;
 
 /// Firewalls forget a connection that is idle for some minutes.
 const MAX_IDLE: Duration = Duration::from_secs(120);
-/// The address of a spare may lead to another server by now, so it is soon replaced.
+/// A spare is renewed for as long as its outage lasts.
 const MAX_SPARE_AGE: Duration = Duration::from_secs(30);
 /// Hundreds of services may share a server, and must not use up its connections.
 const MAX_PER_SERVER: usize = 8;
@@ -44,13 +47,8 @@ impl Kept {
         });
     }
 
-    /// Takes the run's own value, or else a spare.
-    pub(super) fn take<T: Any>(&self, run: &RunId, server: &SecretText) -> Option<T> {
-        self.remove(Some(run), server).or_else(|| self.remove(None, server))
-    }
-
     pub(super) fn put<T: Any + Send>(&self, run: Option<&RunId>, server: &SecretText, value: T) {
-        self.remove::<T>(run, server);
+        self.take::<T>(run, server);
         let mut entries = lock(&self.0);
         if entries.iter().filter(|entry| entry.server == *server).count() < MAX_PER_SERVER {
             let (run, server) = (run.cloned(), server.clone());
@@ -58,12 +56,41 @@ impl Kept {
         }
     }
 
-    fn remove<T: Any>(&self, run: Option<&RunId>, server: &SecretText) -> Option<T> {
+    pub(super) fn take<T: Any>(&self, run: Option<&RunId>, server: &SecretText) -> Option<T> {
         let mut entries = lock(&self.0);
         let is_wanted =
             |entry: &KeptEntry| entry.run.as_ref() == run && entry.server == *server && entry.value.is::<T>();
         let index = entries.iter().position(is_wanted)?;
         entries.remove(index).value.downcast().ok().map(|value| *value)
+    }
+}
+
+/// A login that a step would need. The daemon makes it before the run exists, and keeps the session as a spare.
+#[doc(hidden)]
+pub struct EarlyLogin {
+    /// The server, in the same words for all services that use it. One login for it is enough.
+    pub server: String,
+    log_in: Box<dyn FnOnce(Arc<Kept>) -> BoxFuture<'static, ()> + Send>,
+}
+
+#[doc(hidden)]
+impl EarlyLogin {
+    /// `spare` gives `None` if the login fails. The run then logs in itself.
+    pub(crate) fn new<T: Any + Send>(
+        server: String,
+        url: SecretText,
+        spare: impl Future<Output = Option<T>> + Send + 'static,
+    ) -> Self {
+        let log_in = |kept: Arc<Kept>| {
+            let keep = async move { spare.await.into_iter().for_each(|spare| kept.put(None, &url, spare)) };
+            keep.boxed()
+        };
+        Self { server, log_in: Box::new(log_in) }
+    }
+
+    /// Logs in, and leaves the session in `kept`.
+    pub async fn run(self, kept: Arc<Kept>) {
+        (self.log_in)(kept).await;
     }
 }
 
@@ -79,18 +106,18 @@ mod tests {
             kept.put(Some(&run(number)), &east, number);
         }
         kept.retain(|id| *id != run(0));
-        assert_eq!((kept.take::<usize>(&run(1), &west), kept.take::<u8>(&run(1), &east)), (None, None));
-        let taken = [0, 1, 1, MAX_PER_SERVER].map(|number| kept.take::<usize>(&run(number), &east));
+        assert_eq!((kept.take::<usize>(Some(&run(1)), &west), kept.take::<u8>(Some(&run(1)), &east)), (None, None));
+        let taken = [0, 1, 1, MAX_PER_SERVER].map(|number| kept.take::<usize>(Some(&run(number)), &east));
         assert_eq!(taken, [None, Some(1), None, None]);
     }
 
     #[test]
-    fn spare_goes_to_one_run_that_has_no_value_of_its_own() {
-        let (kept, run, server) = (Kept::default(), RunId::new("RUN-1"), SecretText::Plain("west".into()));
-        kept.put(None, &server, "old spare");
-        kept.put(None, &server, "spare");
+    fn newest_spare_belongs_to_no_run() {
+        let (kept, server) = (Kept::default(), SecretText::Plain("west".into()));
+        kept.put(None, &server, "old");
+        kept.put(None, &server, "new");
         kept.retain(|_| false);
-        kept.put(Some(&run), &server, "own");
-        assert_eq!([(); 3].map(|()| kept.take(&run, &server)), [Some("own"), Some("spare"), None]);
+        assert_eq!(kept.take::<&str>(Some(&RunId::new("RUN-1")), &server), None);
+        assert_eq!([(); 2].map(|()| kept.take(None, &server)), [Some("new"), None]);
     }
 }

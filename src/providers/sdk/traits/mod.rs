@@ -23,7 +23,7 @@ pub use authority::{Authority, Denied};
 pub use call_state::CallState;
 pub use error::{ActionError, ParameterError};
 pub use journal::{AddressedNotice, Delivery, JournalError, Outbox, OutboxItem, Undelivered};
-pub use kept::Kept;
+pub use kept::{EarlyLogin, Kept};
 pub(crate) use notifier::DEFAULT_DELIVERY_TIMEOUT;
 pub use notifier::{Notifier, SendError, SendErrorKind, Threads};
 pub use permit::Permit;
