@@ -118,9 +118,13 @@ impl OnCall {
     }
 }
 
-/// A test is left alone while customers are served.
+/// A test is left alone while customers are served, unless some of them write to its copy.
 fn knows_of_test(world: &World<'_>) -> bool {
-    world.databases.servers.iter().any(|server| server.has_testers)
+    let has_customers = |service| {
+        let mut used = world.entry(service).into_iter().flat_map(|region| world.used_servers(service, region));
+        used.any(|server| world.databases[server].has_testers)
+    };
+    world.databases.servers.iter().any(|server| server.has_testers) && !world.services.iter().any(has_customers)
 }
 
 /// Returns the reprotects that the status asks for. They page nobody.

@@ -8,6 +8,7 @@ use super::headline::{join, optional};
 use crate::model::response::hold::accept_loss;
 use crate::model::time_format::format_span;
 use crate::model::{Hold, HumanDuration, IncidentId, PolicyDecision, ProbeName, RegionName, ScenarioName, ServiceName};
+use crate::wording::bound::format_bound;
 
 /// The sentences that end a page. Each is written after a full stop.
 #[derive(Clone, Debug, Default)]
@@ -207,7 +208,7 @@ impl fmt::Display for Cost {
 }
 
 fn amount(span: Option<Duration>) -> String {
-    span.map_or_else(|| "an unknown amount".to_owned(), |span| format!("up to {} so far", format_span(span)))
+    span.map_or_else(|| "an unknown amount".to_owned(), |span| format!("up to {} so far", format_bound(span)))
 }
 
 /// The command that carries out a choice.

@@ -8,6 +8,7 @@ use super::headline::optional;
 use super::placement::ForeignRecord;
 use crate::model::time_format::format_span;
 use crate::model::{Condition, ExpectedState, Hold, ProbeName, RegionName, RunId, StepName, Subject, WallTime, Writes};
+use crate::wording::bound::format_bound;
 
 /// A reload ends incidents, prechecks and waits alike.
 pub(super) const SCENARIO_REMOVED: &str = "its scenario is no longer in the configuration";
@@ -76,7 +77,7 @@ pub(crate) struct ExcessLoss {
 
 impl ExcessLoss {
     fn amount(self) -> String {
-        self.up_to.map_or_else(|| "an unknown amount".to_owned(), |loss| format!("up to {}", format_span(loss)))
+        self.up_to.map_or_else(|| "an unknown amount".to_owned(), |loss| format!("up to {}", format_bound(loss)))
     }
 }
 
@@ -102,7 +103,7 @@ impl fmt::Display for Hazard {
                 write!(f, "{target} does not answer its probe, so the position that it reached is unknown")
             }
             Self::TargetLags { target, source, loss: Ok(loss), .. } => {
-                write!(f, "{target} lacks up to {} of the writes that {source} acknowledged", format_span(*loss))
+                write!(f, "{target} lacks up to {} of the writes that {source} acknowledged", format_bound(*loss))
             }
             Self::Shortfall { target, loss, backup, .. } => {
                 let cause = match backup {

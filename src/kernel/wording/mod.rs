@@ -5,6 +5,7 @@
 
 pub(crate) mod advice;
 pub(crate) mod approval;
+mod bound;
 pub(crate) mod cluster;
 pub(crate) mod commands;
 pub(crate) mod conflicts;

@@ -352,7 +352,12 @@ pub(crate) fn cost_of(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>,
         Amount::UpTo(span) => Some((probe, Some(span))),
         Amount::Unknown => Some((probe, None)),
     };
+    // Only the daemon has lost the primary. A copy that does not follow it has fallen further behind since its last probe.
+    let falls_behind_unseen = region != ACTIVE
+        && assessment.member[region].replication == Replication::None
+        && replica_veto(inputs, now, assessment.direction(region).scenario).is_some();
     match assessment.loss(region) {
+        Amount::UpTo(_) if falls_behind_unseen => Cost::Unknown { holders },
         Amount::None => Cost::Nothing,
         // Otherwise the largest loss is that of another service of the unit.
         loss if amounts.iter().any(|(_, amount)| *amount >= loss) => {

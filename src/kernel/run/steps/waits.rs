@@ -15,7 +15,7 @@ use crate::decide::context::Inputs;
 use crate::decide::placement::choices::own_choice;
 use crate::decide::placement::decision::can_turn_back;
 use crate::decide::placement::observe::assess;
-use crate::decide::placement::observe::held_up::{FIRST_ACCEPTANCE, is_held_up, open_steps};
+use crate::decide::placement::observe::held_up::{FIRST_ACCEPTANCE, is_held_up, is_start_failing, open_steps};
 use crate::decide::placement::service_state::{ACTIVE, MoveProgress, MoveStage};
 use crate::decide::placement::situation::Phase;
 use crate::decide::regions::stored::is_standby_run;
@@ -102,14 +102,16 @@ pub(super) fn is_given_up(inputs: Inputs<'_>, now: Now, driver: &Driver, run: &R
         || member.all().all(|region| region == current.to || own_choice(member, region).obstacle.is_some())
 }
 
-/// True if the member fails the gate before its traffic, and the decision could take the whole unit elsewhere.
+/// True if the member fails the gate before its traffic or cannot be started, and the decision could take the whole unit elsewhere.
 pub(super) fn is_worth_turning_back(inputs: Inputs<'_>, now: Now, run: &RunLedger) -> bool {
     let Some(route) = run.steps_with(EffectKind::Route).last() else { return false };
     let fails = |guards: RunGuards<'_>| {
         guards.target_down(CheckContext::AtGate(now.mono)).is_some() && !guards.is_overruled(StopReason::TargetDown)
     };
+    // A health check that fails is not enough: it may need the name of another member.
+    let has_start_failed = run.step_indexes().any(|step| is_start_failing(run, step));
     run.abort.is_none()
-        && RunGuards::new(inputs, now, run, route, Gate::BeforeTraffic).is_some_and(fails)
+        && (has_start_failed || RunGuards::new(inputs, now, run, route, Gate::BeforeTraffic).is_some_and(fails))
         && assess(inputs.settings, inputs, now, &run.service).is_some_and(|own| can_turn_back(&own.unit.situation))
 }
 

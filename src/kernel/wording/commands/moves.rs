@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use super::reply::{AnswerFact, RefusalFact};
 use crate::model::RefusalCode::{BadParameters, CallInFlight, Guard, Internal, NotFound, NotNow};
-use crate::model::time_format::format_span;
 use crate::model::{Hold, PlanName, ProbeName, RefusalCode, RegionName, RunId, ScenarioName, ServiceName};
 use crate::wording::advice::{Advice, CommandLine, Cost};
+use crate::wording::bound::format_bound;
 use crate::wording::conflicts::UnsafeSource;
 use crate::wording::guards::NotAdmitted;
 use crate::wording::headline::optional;
@@ -145,7 +145,7 @@ impl RefusalFact for MoveRefusal<'_> {
             }
             Self::LeavesWritesBehind { holder, chosen, loss, command } => {
                 let amount = match loss {
-                    Some(span) => format!("up to {} of them", format_span(span)),
+                    Some(span) => format!("up to {} of them", format_bound(span)),
                     None => "a loss of unknown size".to_owned(),
                 };
                 (Guard, format!("{holder} may have writes that {chosen} lacks. To accept {amount}: {command}"))

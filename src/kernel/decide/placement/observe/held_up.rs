@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::decide::context::Inputs;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
-use crate::model::{Applied, EffectKind, Now, Work};
+use crate::model::{AdjustmentKind, Applied, EffectKind, Now, Work};
 use crate::plan::ttl_of_step;
 
 /// The time that a step gets until its target has accepted a change, or the undoing of one.
@@ -38,6 +38,15 @@ pub(crate) fn is_overdue(inputs: Inputs<'_>, now: Now, run: &RunLedger, step: St
         _ => return false,
     };
     now.wall.since(run.ready_at(step)) >= allowed
+}
+
+/// True for a step that has tried to start a workload, and has not succeeded.
+pub(crate) fn is_start_failing(run: &RunLedger, index: StepIndex) -> bool {
+    let step = &run.steps[index];
+    run.plan.steps[index].terms.adjustment().is_some_and(|own| own.change == AdjustmentKind::Start)
+        && (step.attempts > 1 || step.forgiven > 0 || run.refusals(index).is_some())
+        && !step.is_finished()
+        && !matches!(step.state, StepState::Applied(Applied::Accepted { .. }))
 }
 
 pub(crate) fn open_steps(run: &RunLedger) -> impl Iterator<Item = StepIndex> {

@@ -6,7 +6,7 @@ use crate::decide::context::Inputs;
 use crate::decide::guards::target::data_loss_hold;
 use crate::decide::placement::observe::fault::MIN_SWITCHOVER_TIME;
 use crate::decide::placement::observe::fences::has_source_died;
-use crate::decide::placement::observe::held_up::overrun_time;
+use crate::decide::placement::observe::held_up::{is_start_failing, overrun_time};
 use crate::decide::placement::observe::parts::{has_target_restarted, lacks_process, machines};
 use crate::decide::placement::observe::progress::{arrived_member, progress};
 use crate::decide::placement::observe::servers::Observed;
@@ -353,13 +353,7 @@ impl<'a> Watch<'a> {
 
     /// Returns the time for which a planned move has tried in vain to start what it has stopped in the old region.
     fn start_failing_for(self) -> Option<Duration> {
-        let (run, start) = (self.run, AdjustmentKind::Start.in_region(&self.direction.pair.to));
-        let is_failing = |step: &StepIndex| {
-            run.is_planned_switchover()
-                && run.plan.steps[*step].terms.is_part_of(&start)
-                && run.steps[*step].attempts > 1
-                && !matches!(run.steps[*step].state, StepState::Applied(Applied::Accepted { .. }))
-        };
+        let is_failing = |step: &StepIndex| self.run.is_planned_switchover() && is_start_failing(self.run, *step);
         self.open_steps().filter(is_failing).map(|step| self.open_for(step)).max()
     }
 
