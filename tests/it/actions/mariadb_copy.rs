@@ -169,20 +169,24 @@ async fn mariadb_copy_passes_over_the_log_tables_and_fits_a_small_packet() -> Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mariadb_copy_keeps_an_emoji_as_a_default_and_refuses_it_as_a_label() -> Result<()> {
+async fn mariadb_copy_keeps_an_emoji_in_a_default_and_in_a_label() -> Result<()> {
     let ([primary, replica], dir) = (pair_with_purged_log(Product::Mariadb).await?, scratch_dir("stranded")?);
-    let rejoin = || action("rejoin", json!({ "url": replica.url(), "source": primary.url(), "save_to": dir.path() }));
-    let create = "SET NAMES utf8mb4; CREATE TABLE shop.likes (icon VARCHAR(9) NOT NULL DEFAULT 'a😀', \
-        asked ENUM('why?', 'no'), mood ENUM('no', '😀')) CHARACTER SET utf8mb4";
-    primary.sql(create).await?;
-    let refusal = expect_refused(rejoin().apply().await, false)?;
-    ensure!(refusal.contains("a label of the column shop.likes.mood"), "{refusal}");
-    assert_eq!(replica.ids().await?, [771]);
-
-    primary.sql("ALTER TABLE shop.likes DROP mood").await?;
-    rejoin().run().await?;
-    replica.sql("SET sql_log_bin = 0; INSERT INTO shop.likes () VALUES ()").await?;
-    assert_eq!(rows(&replica, "SELECT HEX(icon) FROM shop.likes").await?, [["61F09F9880"]]);
+    let create = "SET NAMES utf8mb4, sql_log_bin = 0; CREATE TABLE shop.likes (icon VARCHAR(9) NOT NULL DEFAULT 'a😀', \
+        asked ENUM('why?', 'no'), mood ENUM('it''s', '😀', '👍') NOT NULL DEFAULT '👍' COMMENT 'a, b' CHECK (mood <> 'x'), \
+        tags SET('😀', 'b', '👍') DEFAULT '😀,b', wide ENUM('a', '😀') CHARACTER SET utf16) \
+        CHARACTER SET utf8mb4 COLLATE utf8mb4_bin; INSERT INTO shop.likes VALUES ('', 'no', '😀', 'b,👍', '😀')";
+    for server in [&primary, &replica] {
+        server.sql(create).await?;
+    }
+    action("rejoin", json!({ "url": replica.url(), "source": primary.url(), "save_to": dir.path() })).run().await?;
+    let describe = async |server: &Mysql| {
+        server.sql("SET sql_log_bin = 0; INSERT INTO shop.likes () VALUES ()").await?;
+        let values = "SELECT HEX(icon), asked, HEX(CONCAT(mood)), HEX(CONCAT(tags)), HEX(CONCAT(wide)) FROM shop.likes";
+        anyhow::Ok([rows(server, values).await?, rows(server, "SHOW CREATE TABLE shop.likes").await?].concat())
+    };
+    let copy = describe(&replica).await?;
+    assert_eq!(copy[1], ["61F09F9880", "", "F09F918D", "F09F98802C62", ""]);
+    assert_same(&copy, &describe(&primary).await?);
     Ok(())
 }
 

@@ -3,17 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-use super::{ActionUnderTest, clients, expect_accepted, expect_not_done};
+use super::{ActionUnderTest, WAIT_TIMEOUT, clients, expect_accepted, expect_not_done};
 use fleet::inject::line::{Line, RoundTrips};
 use fleet::inject::proxy::Proxy;
-use fleet::scratch_dir;
 use fleet::servers::mysql::{Mysql, Product};
 use fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions, query};
 use fleet::servers::redis::{Redis, RedisOptions};
+use fleet::{eventually, scratch_dir};
 use kernel::model::Epoch;
 use providers::postgres::PostgresPromote;
 use providers::sdk::action::parameters::Parameters;
@@ -127,7 +127,7 @@ async fn postgres_is_promoted_in_two_round_trips_after_an_early_login() -> Resul
     let (mut daemon, primary) = (FarDaemon::default(), Postgres::primary(PgOptions::default()).await?);
     let standby = primary.standby(StandbyOptions::default()).await?;
     let promote = after_early_login(daemon.reach(&standby.url()).await?.into()).await?;
-    let logged_in = daemon.counter.number_of("set_config").unwrap_or(daemon.round_trips());
+    let logged_in = daemon.round_trips();
     promote.run().await?;
     let promoted = daemon.counter.number_of("pg_promote(false)").context("no promotion")?;
     assert!(promoted <= logged_in + 2, "{logged_in} and {promoted}");
@@ -150,6 +150,21 @@ async fn early_login_is_dropped_when_its_url_changes() -> Result<()> {
         assert_eq!(query(&server.url(), "SELECT pg_is_in_recovery()").await?.concat(), [Some(expected.to_owned())]);
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn early_login_keeps_none_of_the_reserved_connections() -> Result<()> {
+    let primary = Postgres::primary(PgOptions::default()).await?;
+    let settings = vec![("superuser_reserved_connections".to_owned(), "49".to_owned())];
+    let standby = primary.standby(StandbyOptions { settings, ..StandbyOptions::default() }).await?;
+    let _promote = after_early_login(format!("{}&application_name=early", standby.url()).into()).await?;
+    eventually(WAIT_TIMEOUT, "the session to end", async || {
+        let sessions =
+            query(&standby.url(), "SELECT pid FROM pg_stat_activity WHERE application_name = 'early'").await?;
+        ensure!(sessions.is_empty(), "{sessions:?}");
+        Ok(())
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -13,6 +13,9 @@ use crate::sdk::traits::{ActionContext, EarlyLogin};
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time that a busy server gets for its first answer, beside the round trips.
 const ANSWER_MARGIN: Duration = Duration::from_millis(100);
+/// False if this session has one of the last connections, which the person on call may need.
+const HAS_ROOM: &str = "SELECT count(*) < current_setting('max_connections')::int \
+    - current_setting('superuser_reserved_connections')::int FROM pg_stat_activity WHERE datname IS NOT NULL";
 
 pub(crate) struct Spare {
     pub(crate) session: Session,
@@ -31,7 +34,9 @@ pub(crate) fn early_login(url: &SecretText, ca_file: Option<&Path>) -> Option<Ea
         // First, so that a name which changes during the login does not vouch for the former server.
         let (ips, started) = (resolve(&address).await?, Instant::now());
         let session = connect_to(address, started + LOGIN_TIMEOUT).await.ok()?;
-        Some(Spare { session, patience: started.elapsed() + ANSWER_MARGIN, ips })
+        let patience = started.elapsed() + ANSWER_MARGIN;
+        let has_room = session.query_value(HAS_ROOM, started + LOGIN_TIMEOUT).await.ok()? == "t";
+        has_room.then_some(Spare { session, patience, ips })
     };
     Some(EarlyLogin::new(server, url.clone(), open))
 }
