@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::agent::client::AgentAddress;
-use crate::postgres::client::spare;
+use crate::postgres::client::early_session;
 use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::parameters::{display_url, validate_service};
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement};
@@ -73,7 +73,7 @@ impl Parameters for PostgresPromote {
     }
 
     fn early_login(&self) -> Option<EarlyLogin> {
-        spare::early_login(&self.url, self.ca_file.as_deref())
+        early_session::early_login(&self.url, self.ca_file.as_deref())
     }
 
     fn target(&self) -> String {

@@ -49,7 +49,7 @@ pub(super) fn ending(member: &ServiceState, current: Move, alternatives: &[Choic
         _ if has_switchover_lost_source(member, current) => Some(Ending::SourceIsLost),
         _ if is_switchover_too_slow(member, current) => Some(Ending::OutOfTime),
         _ if has_old_side_overtaken(member, current) => Some(Ending::Overtaken),
-        _ if must_begin_anew(member, current) => Some(Ending::TargetRestarted),
+        _ if needs_new_failover(member, current) => Some(Ending::TargetRestarted),
         MoveProgress::FenceFailed => Some(Ending::FenceFailed),
         MoveProgress::Stuck | MoveProgress::Overdue | MoveProgress::TargetLost => {
             let better = alternatives.iter().find(|other| may_replace(member, current, **other))?;
@@ -127,7 +127,7 @@ fn has_old_side_overtaken(member: &ServiceState, current: Move) -> bool {
 /// True if a failover waits for a target that has restarted since its promotion, and the old region is still lost.
 ///
 /// That is tried once in an outage. An application that crashes at each start looks the same, and is left to the deadline.
-fn must_begin_anew(member: &ServiceState, current: Move) -> bool {
+fn needs_new_failover(member: &ServiceState, current: Move) -> bool {
     let target = member[current.to];
     current.has_target_restarted
         && (current.kind, current.stage) == (MoveKind::Failover, MoveStage::Promoted)

@@ -88,8 +88,8 @@ impl Barriers {
                 continue;
             }
             if !can_advance(ledger, driver, run) {
-                if awaits_only_lead(inputs, now, drivers, run) {
-                    let routes = unready.filter(|shared| is_route_of_other_member(ledger, run, shared));
+                let mut routes = unready.filter(|shared| is_route_of_other_member(ledger, run, shared)).peekable();
+                if routes.peek().is_some() && awaits_only_lead(inputs, now, drivers, run) {
                     barriers.unprepared.extend(routes.map(|shared| (shared.with.clone(), run.id.clone())));
                 }
                 continue;

@@ -5,7 +5,7 @@ use std::time::Instant;
 use serde_json::Value;
 
 use crate::postgres::actions::verify_write;
-use crate::postgres::client::{Session, resume, spare};
+use crate::postgres::client::{Session, early_session, resume};
 use crate::postgres::configuration::{Configuration, alter_system, lines};
 use crate::postgres::epoch::{EpochGuard, StoredEpochs};
 use crate::postgres::manager::{RoleChange, check_unmanaged};
@@ -184,10 +184,10 @@ impl Promote {
         context: &ActionContext,
         deadline: Instant,
     ) -> Result<(Session, Inspection), Failure> {
-        if let Some(spare) = spare::take(context, &self.params.url, self.params.ca_file.as_deref()).await {
-            let answer_by = deadline.min(Instant::now() + spare.patience);
-            if let Ok(inspection) = Box::pin(self.inspect_for_change(&spare.session, answer_by)).await {
-                return Ok((spare.session, inspection));
+        if let Some(early) = early_session::take(context, &self.params.url, self.params.ca_file.as_deref()).await {
+            let answer_by = deadline.min(Instant::now() + early.patience);
+            if let Ok(inspection) = Box::pin(self.inspect_for_change(&early.session, answer_by)).await {
+                return Ok((early.session, inspection));
             }
         }
         let session = self.connect(context, deadline).await?;

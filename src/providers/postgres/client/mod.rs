@@ -3,11 +3,11 @@
 pub mod conninfo;
 mod copy;
 pub mod dump;
+pub(crate) mod early_session;
 pub(crate) mod owner;
 pub(crate) mod passfile;
 pub mod programs;
 pub(crate) mod settings;
-pub(crate) mod spare;
 
 use std::path::Path;
 use std::time::{Duration, Instant};

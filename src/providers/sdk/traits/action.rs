@@ -115,7 +115,7 @@ impl ActionContext {
     }
 
     /// Takes what an [`super::EarlyLogin`] has left.
-    pub(crate) fn take_spare<T: Any>(&self, server: &SecretText) -> Option<T> {
+    pub(crate) fn take_early_session<T: Any>(&self, server: &SecretText) -> Option<T> {
         self.authority.call_state()?.kept.take(None, server)
     }
 

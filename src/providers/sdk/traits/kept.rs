@@ -3,7 +3,7 @@
 //!
 //! A phase keeps a session only after it has ended well, so the one that follows an error logs in afresh.
 //!
-//! A session may also be opened before the run exists, while an outage is being confirmed. Any run may take such a spare.
+//! A session may also be opened before the run exists, while an outage is being confirmed. Any run may take such an early session.
 
 use std::any::Any;
 use std::sync::{Arc, Mutex};
@@ -18,8 +18,8 @@ use model::RunId;
 
 /// Firewalls forget a connection that is idle for some minutes.
 const MAX_IDLE: Duration = Duration::from_secs(120);
-/// A spare is renewed for as long as its outage lasts.
-const MAX_SPARE_AGE: Duration = Duration::from_secs(30);
+/// An early session is renewed for as long as its outage lasts.
+const MAX_EARLY_SESSION_AGE: Duration = Duration::from_secs(30);
 /// Hundreds of services may share a server, and must not use up its connections.
 const MAX_PER_SERVER: usize = 8;
 
@@ -30,7 +30,7 @@ pub struct Kept(Mutex<Vec<KeptEntry>>);
 
 #[derive(Debug)]
 struct KeptEntry {
-    /// `None` for a spare.
+    /// `None` for an early session.
     run: Option<RunId>,
     server: SecretText,
     since: Instant,
@@ -43,7 +43,7 @@ impl Kept {
     pub fn retain(&self, is_active: impl Fn(&RunId) -> bool) {
         lock(&self.0).retain(|entry| match &entry.run {
             Some(run) => entry.since.elapsed() < MAX_IDLE && is_active(run),
-            None => entry.since.elapsed() < MAX_SPARE_AGE,
+            None => entry.since.elapsed() < MAX_EARLY_SESSION_AGE,
         });
     }
 
@@ -65,7 +65,7 @@ impl Kept {
     }
 }
 
-/// A login that a step would need. The daemon makes it before the run exists, and keeps the session as a spare.
+/// A login that a step would need. The daemon makes it before the run exists, and keeps the session.
 #[doc(hidden)]
 pub struct EarlyLogin {
     /// The server, in the same words for all services that use it. One login for it is enough.
@@ -75,14 +75,14 @@ pub struct EarlyLogin {
 
 #[doc(hidden)]
 impl EarlyLogin {
-    /// `spare` gives `None` if the login fails. The run then logs in itself.
+    /// `session` gives `None` if the login fails. The run then logs in itself.
     pub(crate) fn new<T: Any + Send>(
         server: String,
         url: SecretText,
-        spare: impl Future<Output = Option<T>> + Send + 'static,
+        session: impl Future<Output = Option<T>> + Send + 'static,
     ) -> Self {
         let log_in = |kept: Arc<Kept>| {
-            let keep = async move { spare.await.into_iter().for_each(|spare| kept.put(None, &url, spare)) };
+            let keep = async move { session.await.into_iter().for_each(|session| kept.put(None, &url, session)) };
             keep.boxed()
         };
         Self { server, log_in: Box::new(log_in) }
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn newest_spare_belongs_to_no_run() {
+    fn newest_early_session_belongs_to_no_run() {
         let (kept, server) = (Kept::default(), SecretText::Plain("west".into()));
         kept.put(None, &server, "old");
         kept.put(None, &server, "new");

@@ -17,7 +17,7 @@ const ANSWER_MARGIN: Duration = Duration::from_millis(100);
 const HAS_ROOM: &str = "SELECT count(*) < current_setting('max_connections')::int \
     - current_setting('superuser_reserved_connections')::int FROM pg_stat_activity WHERE datname IS NOT NULL";
 
-pub(crate) struct Spare {
+pub(crate) struct EarlySession {
     pub(crate) session: Session,
     /// The time to wait for its first answer. A firewall may have dropped it in silence, and a new login takes no longer.
     pub(crate) patience: Duration,
@@ -36,20 +36,20 @@ pub(crate) fn early_login(url: &SecretText, ca_file: Option<&Path>) -> Option<Ea
         let session = connect_to(address, started + LOGIN_TIMEOUT).await.ok()?;
         let patience = started.elapsed() + ANSWER_MARGIN;
         let has_room = session.query_value(HAS_ROOM, started + LOGIN_TIMEOUT).await.ok()? == "t";
-        has_room.then_some(Spare { session, patience, ips })
+        has_room.then_some(EarlySession { session, patience, ips })
     };
     Some(EarlyLogin::new(server, url.clone(), open))
 }
 
-/// Takes the spare, unless a new login would go elsewhere.
+/// Takes the session, unless a new login would go elsewhere.
 ///
 /// While the outage waits, people may point the URL's file or its name at a replacement of the standby. The run would
 /// otherwise promote the former one, and call that done (`early_login_is_dropped_when_its_url_changes`).
-pub(crate) async fn take(context: &ActionContext, url: &SecretText, ca_file: Option<&Path>) -> Option<Spare> {
-    let spare: Spare = context.take_spare(url)?;
-    let (present, used) = (read_address(url, ca_file).ok()?, &spare.session.address);
+pub(crate) async fn take(context: &ActionContext, url: &SecretText, ca_file: Option<&Path>) -> Option<EarlySession> {
+    let early: EarlySession = context.take_early_session(url)?;
+    let (present, used) = (read_address(url, ca_file).ok()?, &early.session.address);
     let is_same = present.config == used.config && present.place == used.place;
-    (is_same && spare.session.is_open() && resolve(&present).await? == spare.ips).then_some(spare)
+    (is_same && early.session.is_open() && resolve(&present).await? == early.ips).then_some(early)
 }
 
 async fn resolve(address: &Address) -> Option<Vec<IpAddr>> {
