@@ -27,6 +27,12 @@ impl<'a> History<'a> {
         Self { referee: Some(Referee::new(&player, read_command)), player, next_tick: Duration::ZERO }
     }
 
+    /// See [`Player::branch`].
+    #[cfg(test)]
+    pub(super) fn branch(&self) -> Option<Self> {
+        Some(Self { player: self.player.branch()?, referee: self.referee.clone(), next_tick: self.next_tick })
+    }
+
     /// Returns the first finding of each kind, in order.
     pub(super) fn findings(&self) -> &[Finding] {
         self.referee.as_ref().map_or(&[], |referee| &referee.findings)
@@ -51,7 +57,12 @@ impl<'a> History<'a> {
 
     /// Runs until the script is over and the daemon has had its time, or until a rule is broken.
     pub(super) fn run_until_steady(&mut self) {
-        while !self.is_over() {
+        self.run_until_steady_before(Duration::MAX);
+    }
+
+    /// The same, but it stops before `limit`.
+    pub(super) fn run_until_steady_before(&mut self, limit: Duration) {
+        while !self.is_over() && self.next_tick < limit {
             self.run_until(self.next_tick);
             if self.player.is_script_over() && self.referee.as_ref().is_none_or(|own| own.is_steady(&self.player)) {
                 return;

@@ -24,6 +24,7 @@ struct Tries {
     last: MonoTime,
 }
 
+#[derive(Clone)]
 pub(super) struct OnCall {
     temper: Temper,
     tries: BTreeMap<String, Tries>,

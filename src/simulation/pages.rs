@@ -109,7 +109,7 @@ fn read_span(text: &str) -> Option<Duration> {
     words.chunks(2).map(part).sum()
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Pager {
     /// Every notice, also those that page nobody.
     pub(super) notices: Vec<Rc<Notice>>,
@@ -197,6 +197,10 @@ pub(super) fn obey(
         for person in 1..=people {
             let reply = player.command(&format!("on-call-{person}"), command, watcher);
             let may_need_another = reply.as_ref().is_ok_and(|answer| answer.run.is_none());
+            // The command line repeats it then, whatever the first approver was told.
+            if reply.as_ref().is_err_and(|refusal| refusal.code == Refusal::CALL_IN_FLIGHT) {
+                return reply.map(drop);
+            }
             replies.push(reply.map(drop));
             if !may_need_another {
                 break;

@@ -127,6 +127,19 @@ impl<'a> Player<'a> {
         })
     }
 
+    /// Returns a copy that goes on as this one would. There is none of a cluster, or while the daemon does not run.
+    #[cfg(test)]
+    pub(super) fn branch(&self) -> Option<Self> {
+        Some(Self {
+            world: self.world.clone(),
+            timed: self.timed.clone(),
+            next_announcement: self.next_announcement,
+            announcer: self.announcer.clone(),
+            shown: self.shown.clone(),
+            ..self.fork().filter(|_| matches!(self.daemons.setup, Setup::Alone))?
+        })
+    }
+
     /// True if an alert about unprotected services still has its cause.
     pub(super) fn is_announced(&self, key: &AlertKey) -> bool {
         self.shown.as_ref().is_some_and(|status| self.announcer.is_alert_open(key, &status.protection))

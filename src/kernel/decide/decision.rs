@@ -18,6 +18,7 @@ use crate::decide::placement::observe::fault::{lossless_plan, unproven_benefit};
 use crate::decide::placement::observe::servers::awaits_any_result;
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::service_state::{ACTIVE, Database, OutageStage, Replication, Router, Writes};
+use crate::decide::placement::work::is_rejoin_worth_waiting_for;
 use crate::decide::policy::{effective_mode, plan_duration};
 use crate::decide::regions::source::check_overwrite;
 use crate::decide::regions::stored::Direction;
@@ -409,11 +410,19 @@ fn is_rejoined_in_time(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings
         let rejoins = |other: Direction<'_>| match other.active_run(inputs.ledger) {
             Some(run) => run.is_reprotect() && !run.is_failing(),
             // This service's own reprotect follows as soon as its probe shows that.
-            None => !needs_run(other) && needs_run(direction),
+            None => {
+                !needs_run(other)
+                    && needs_run(direction)
+                    && inputs.decider.units().covers(other.service(), &scenario.service)
+            }
         };
-        let mut others = direction.moving_along(inputs.settings, inputs).into_iter();
-        others.any(|other| rejoins(other) && inputs.decider.units().covers(other.service(), &scenario.service))
-            && time_for_rejoin(inputs, now, direction).is_some_and(|left| !left.is_zero())
+        let can_wait = || {
+            let assessment = assess(inputs.settings, inputs, now, &scenario.service);
+            assessment.is_some_and(|own| {
+                is_rejoin_worth_waiting_for(&own.member) && own.member.outage.is_some_and(|outage| !outage.is_late)
+            })
+        };
+        direction.moving_along(inputs.settings, inputs).into_iter().any(rejoins) && can_wait()
     })
 }
 

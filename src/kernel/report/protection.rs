@@ -134,12 +134,12 @@ pub(crate) fn mark_dependents(protections: &mut [Protection], scenarios: &[Scena
 }
 
 /// Debounces changes of protection and creates their notices.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Announcer {
     services: BTreeMap<ServiceName, AnnouncedState>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct AnnouncedState {
     reason: Option<Reason>,
     /// The time since which the service's state has differed from the announced one.

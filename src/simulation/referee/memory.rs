@@ -9,7 +9,7 @@ use crate::simulation::rules::Breach;
 use crate::simulation::world::World;
 use crate::simulation::world::writes::Writes;
 use kernel::model::{
-    AdjustmentKind, EffectKind, MonoTime, Plan, PlanName, RunId, ServiceName, Settings, Step, StepName,
+    AdjustmentKind, EffectKind, MonoTime, Plan, PlanName, RegionName, RunId, ServiceName, Settings, Step, StepName,
 };
 use kernel::report::view::StatusView;
 
@@ -21,6 +21,7 @@ pub(super) struct Promise {
 }
 
 /// A step in one of a service's plans.
+#[derive(Clone)]
 pub(super) struct PlanStep {
     pub(super) plan: PlanName,
     pub(super) name: StepName,
@@ -28,7 +29,7 @@ pub(super) struct PlanStep {
     pub(super) brings_up: bool,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct ServiceMemory {
     pub(super) limits: Limits,
     /// The services that must move with it, including itself.
@@ -57,8 +58,11 @@ pub(super) struct ServiceMemory {
     pub(super) pages: u32,
     /// The last time at which it had no more than one primary that is not read-only.
     pub(super) had_one_primary_at: MonoTime,
-    /// The time of the daemon's last promotion or change of a record, until another region serves.
+    /// The time of the daemon's last promotion or change of a record, until another region serves. Of several records
+    /// that follow one promotion, the first counts: the move is final from then on.
     pub(super) committed_at: Option<MonoTime>,
+    /// The region to which the daemon has sent a record since its last promotion.
+    pub(super) routed_to: Option<RegionName>,
     /// True if a person has sent the clients where they are, or made their database read-only, until they are served.
     pub(super) is_changed_by_hand: bool,
     pub(super) records_set: u32,
@@ -119,7 +123,7 @@ impl Help {
     }
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Memory {
     pub(super) services: Vec<ServiceMemory>,
     pub(super) servers: Vec<ServerMemory>,

@@ -42,6 +42,7 @@ pub(super) const TICK: Duration = Duration::from_secs(1);
 /// The time without a run or a broken rule after which a history is steady.
 const STEADY_FOR: Duration = Duration::from_secs(10);
 
+#[derive(Clone)]
 pub(super) struct Referee {
     pub(super) findings: Vec<Finding>,
     pub(super) pager: Pager,

@@ -353,7 +353,11 @@ pub(super) fn choice(memory: &mut Memory, world: &World<'_>, engine: &Engine, in
 pub(super) fn change(memory: &mut Memory, world: &World<'_>, index: usize, change: &Change) {
     match *change {
         Change::Promote(_) | Change::SwapRoles(_) | Change::Route { .. } => {
-            memory.services[index].committed_at = Some(world.now);
+            let own = &mut memory.services[index];
+            let routed_to = if let Change::Route { to, .. } = change { Some(to.clone()) } else { None };
+            if routed_to.is_none() || own.routed_to != routed_to || own.committed_at.is_none() {
+                (own.committed_at, own.routed_to) = (Some(world.now), routed_to);
+            }
             // After a promotion, the database that the clients find is the daemon's choice again.
             memory.services[index].is_changed_by_hand &= matches!(change, Change::Route { .. });
         }

@@ -2,10 +2,11 @@
 
 use super::memory::Help;
 use super::scene::Scene;
+use crate::simulation::script::RouterState;
 use crate::simulation::world::server::ServerId;
 use kernel::journal::state::incident::Incident;
 use kernel::journal::state::run::RunLedger;
-use kernel::model::{AdjustmentKind, Hold, Mode, PolicyDecision, Purpose, Requester, RunResult};
+use kernel::model::{AdjustmentKind, EffectKind, Hold, Mode, PolicyDecision, Purpose, Requester, RunResult};
 
 /// True if the daemon, with whoever is on call, must end an outage now. The owner has told a service to wait for those
 /// in its `after`.
@@ -33,6 +34,7 @@ fn needs_person(scene: Scene<'_>) -> bool {
         || (has_clients_at_standby(scene) && scene.is_check_failing_for_clients())
         || may_run_elsewhere(scene)
         || may_have_written_at_target(scene)
+        || may_have_written_unseen(scene)
         || lacks_database_beside_unit(scene)
 }
 
@@ -135,4 +137,21 @@ fn may_have_written_at_target(scene: Scene<'_>) -> bool {
             })
     };
     !scene.router_works() && scene.active_run().is_some_and(has_started)
+}
+
+/// True if a call of the move may have brought writers to its target, and no probe can read whether it has (S5).
+///
+/// That is a start, or the promotion of a database that clients find by themselves, in a region that no longer answers. Or
+/// it is a change that a silent router may have taken, for a database whose provider shows no writes.
+fn may_have_written_unseen(scene: Scene<'_>) -> bool {
+    let Some(run) = scene.active_run().filter(|run| run.may_have_promoted()) else { return false };
+    let pair = scene.engine.settings().scenario(&run.scenario).and_then(|own| own.regions.as_ref());
+    let Some(target) = pair.and_then(|pair| scene.service.region(&pair.to)) else { return false };
+    let sent = || run.plan.steps.iter().zip(&run.steps).filter(|(_, state)| state.attempts > 0).map(|(step, _)| step);
+    let has_started = sent().any(|step| step.terms.adjustment().is_some_and(|own| own.change == AdjustmentKind::Start));
+    let has_sent_name = sent().any(|step| step.work.action().is_some_and(|spec| spec.effect == EffectKind::Route));
+    let is_silent = !scene.is_visible(target) || !scene.has_databases(target);
+    let is_managed = scene.servers(target).any(|server| server.provider.is_some());
+    (is_silent && (has_started || scene.service.records.is_empty()))
+        || (has_sent_name && is_managed && scene.world.network.router == RouterState::Silent)
 }

@@ -6,7 +6,7 @@ use crate::simulation::rules::{Breach, Finding};
 use kernel::model::{AlertCause, AlertKey, AlertStatus, MonoTime, Notice, ScenarioName, WallTime};
 
 /// The outages that were called resolved, each with that time and its scenario.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct StatusPage(BTreeMap<AlertKey, (WallTime, Option<ScenarioName>)>);
 
 impl StatusPage {

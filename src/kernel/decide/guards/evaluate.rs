@@ -12,7 +12,7 @@ use crate::decide::placement::advice::conflict_report;
 use crate::decide::placement::conflict::Conflict;
 use crate::decide::placement::observe::assess;
 use crate::decide::placement::observe::control::control;
-use crate::decide::placement::observe::fault::{settled_at, standby_recovered_at};
+use crate::decide::placement::observe::fault::{next_try_at, settled_at, standby_recovered_at};
 use crate::decide::placement::service_state::{ACTIVE, Control};
 use crate::decide::regions::all_active::is_reopened;
 use crate::decide::regions::following::awaited_run;
@@ -147,7 +147,7 @@ fn confirmation_guard(cx: GuardContext<'_>, index: ScenarioIndex) -> Guard {
     let is_confirmed_by_sum = state.downtime.is_confirmed() && !state.lacks_quorum;
     let met_since = if is_confirmed_by_sum { None } else { state.met_since };
     let since = met_since.max(standby_recovered_at(cx.inputs, now, index));
-    let not_before = state.not_before.max(settled_at(cx.inputs, now, scenario));
+    let not_before = state.not_before.max(settled_at(cx.inputs, now, scenario)).max(next_try_at(cx.inputs, now, index));
     let confirmed = since.map(|since| since + scenario.confirm_for.get()).max(not_before);
     let until = confirmed.map_or(now.wall, |at| now.wall_of(at));
     Guard::timed(GuardName::Confirming, now.mono, confirmed, || match notifier.scenario(index).failed_prechecks {

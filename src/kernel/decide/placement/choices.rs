@@ -146,8 +146,10 @@ impl Choices {
         // failed there, and the daemon does not order it for a run that is in trouble.
         let is_bound = |region: RegionId| {
             member.current_move().is_some_and(|own| {
-                let may_stay =
-                    |other: &&ServiceState| own.progress == MoveProgress::Advancing && other.outage.is_none();
+                let has_failed_there = member.outage.is_some_and(|outage| outage.spares_databases);
+                let may_stay = |other: &&ServiceState| {
+                    own.progress == MoveProgress::Advancing && other.outage.is_none() && !has_failed_there
+                };
                 own.to != region && !routed.is_empty() && !(region == ACTIVE && routed.iter().all(may_stay))
             })
         };
@@ -227,7 +229,8 @@ fn taken_down(situation: &Situation, working: &[bool], unit_region: UnitRegionId
         match member.region_at(unit_region).map(|region| member[region].fitness) {
             Some(Fitness::Ready) => false,
             Some(Fitness::Vetoed) => true,
-            _ => working[id.0],
+            // Just after a run of its own, its database has not been probed. Unknown is not down.
+            _ => working[id.0] || (member.outage.is_none() && member[ACTIVE].database == Database::Unknown),
         }
     };
     let is_move = situation.members.iter().all(|member| member.region_at(unit_region) != Some(ACTIVE));

@@ -2,8 +2,8 @@
 
 use crate::decide::placement::choices::{Choice, own_choice};
 use crate::decide::placement::service_state::{
-    ACTIVE, Database, Fitness, Move, MoveKind, MoveProgress, MoveStage, OutageStage, RegionId, Router, ServiceState,
-    Writes,
+    ACTIVE, Application, Database, Fitness, Move, MoveKind, MoveProgress, MoveStage, OutageStage, RegionId, Router,
+    ServiceState, Writes,
 };
 
 /// The reason for which a run is ended.
@@ -26,6 +26,9 @@ pub(crate) enum Ending {
     FenceFailed,
     /// The target has lost what the run had done there. A new failover does it again.
     TargetRestarted,
+    /// The databases and their names have moved, and the application does not come up beside them. The target becomes the
+    /// active region, from which a switchover can go on to a third one.
+    OnlyDatabasesArrived,
     /// The old side has too many new writes to leave behind.
     Overtaken,
     /// The loss that a person has accepted can be avoided now.
@@ -42,6 +45,7 @@ pub(crate) enum Ending {
 pub(super) fn ending(member: &ServiceState, current: Move, alternatives: &[Choice]) -> Option<Ending> {
     let serving = other_serving_region(member, current);
     match current.progress {
+        _ if have_only_databases_arrived(member, current) => Some(Ending::OnlyDatabasesArrived),
         _ if have_clients_been_sent(current) => None,
         _ if serving.is_some() => serving.map(Ending::OtherServes),
         _ if is_loss_avoidable(member, current) => Some(Ending::SourceIsBack),
@@ -75,6 +79,24 @@ pub(super) fn ending_of_follower(member: &ServiceState, current: Move) -> Option
 /// does, so the move always finishes.
 fn have_clients_been_sent(current: Move) -> bool {
     current.stage == MoveStage::Routed
+}
+
+/// True if a failover has sent the name of a database, its application has used up its time in the target, and a third
+/// region shows that it would do better.
+///
+/// A failover to that region would promote a second server while the name still leads to the first. So the move stands as
+/// far as it has got. A member of a unit is left to `work::keeps_unit_from_leaving`.
+fn have_only_databases_arrived(member: &ServiceState, current: Move) -> bool {
+    let (target, is_alone) = (member[current.to], member.databases.is_empty());
+    let does_better = |id: RegionId| {
+        id != current.to && (member[id].database, member[id].application) == (Database::Standby, Application::Up)
+    };
+    is_alone
+        && (current.kind, current.stage) == (MoveKind::Failover, MoveStage::Routed)
+        && current.progress == MoveProgress::Overdue
+        && (target.database, target.application) == (Database::Writable, Application::Down)
+        && member[ACTIVE].database == Database::Down
+        && member.others().any(does_better)
 }
 
 /// Returns a third region that has the clients and takes their writes. The move would take them away from it.
@@ -209,6 +231,17 @@ mod tests {
         let lost = |stage| moving(MoveKind::Failover, stage, MoveProgress::TargetLost);
         assert_eq!(ending_of(with_lost_primary(), lost(MoveStage::Promoted)), Some(Ending::BetterChoice(NORTH)));
         assert_eq!(ending_of(with_lost_primary(), lost(MoveStage::Routed)), None);
+    }
+
+    #[test]
+    fn a_move_ends_with_its_databases_if_only_a_third_region_can_serve() {
+        let (overdue, mut service) =
+            (moving(MoveKind::Failover, MoveStage::Routed, MoveProgress::Overdue), with_lost_primary());
+        service.regions[WEST.0] =
+            Region { application: Application::Down, ..Region::new(Database::Writable, Traffic::Here) };
+        assert_eq!(ending_of(service.clone(), overdue), None);
+        service.regions[NORTH.0].application = Application::Up;
+        assert_eq!(ending_of(service, overdue), Some(Ending::OnlyDatabasesArrived));
     }
 
     #[test]

@@ -120,8 +120,12 @@ fn is_advisable(member: &ServiceState, circumstances: Circumstances, choice: Cho
         let is_futile_stay = choice.region == ACTIVE
             && circumstances.is_active_likely_to_fail
             && (current.progress, current.is_ending) == (MoveProgress::Advancing, false)
-            && member[current.to].application == Application::Up;
-        is_remedy || is_futile_stay || (choice.region != ACTIVE && (has_own_commands || is_finishing))
+            && member[current.to].database != Database::Down;
+        // The move has taken nothing from that region yet, so to stay would give nothing back.
+        let is_idle_stay = (choice.region, choice.obstacle) == (ACTIVE, Some(Obstacle::Application))
+            && (current.stage, current.is_ending) == (MoveStage::Preparing, false)
+            && member.others().all(|id| member[id].traffic != Traffic::Here);
+        is_remedy || is_futile_stay || is_idle_stay || (choice.region != ACTIVE && (has_own_commands || is_finishing))
     });
     let is_harmless = !has_copy_ahead(member) || is_harmless_beside_copy(member, circumstances, choice);
     // It would give up what a working database has, for a former primary whose application is not known to work either.

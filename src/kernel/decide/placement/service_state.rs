@@ -268,7 +268,9 @@ pub(crate) enum Run {
     },
     /// It makes another region a standby.
     Rejoin {
-        is_by_operator: bool,
+        /// True if it goes on when the RTO has no time left for it: an operator has asked for it, or its standby only has
+        /// to follow the new primary, so that nothing is overwritten that a person could choose instead.
+        outlasts_rto: bool,
         is_stopped: bool,
     },
     /// It began to work in the active region before the outage, and has not itself stopped the service.
@@ -367,6 +369,11 @@ impl Region {
             Database::Unknown => self.application == Application::Down,
             Database::Writable | Database::WritableStandby | Database::Unspecified => false,
         }
+    }
+
+    /// True if it is ready for a failover within the RPO.
+    pub(crate) fn can_take_over(self) -> bool {
+        self.fitness == Fitness::Ready && self.lacks <= Writes::WithinRpo
     }
 
     /// True if nothing shows that the region is there.
@@ -544,7 +551,7 @@ impl ServiceState {
 
     /// True if another region is ready for a failover within the RPO.
     pub(crate) fn can_other_take_over(&self) -> bool {
-        self.others().any(|id| self[id].fitness == Fitness::Ready && self[id].lacks <= Writes::WithinRpo)
+        self.others().any(|id| self[id].can_take_over())
     }
 
     /// True if only this daemon keeps the active region from taking writes.

@@ -77,7 +77,7 @@ fn with_own_journal(member: &ServiceState, decision: &ServiceDecision) -> Requir
         (None, Relocation::Adopt(region)) => Action::Adopt(region),
         (None, Relocation::Remain) => {
             let remedy = remedy(member, decision);
-            run_in_the_way(member, remedy).map_or(remedy, Action::EndRun)
+            run_in_the_way(member, decision, remedy).map_or(remedy, Action::EndRun)
         }
     };
     let mut standby_work: Vec<_> =
@@ -174,14 +174,14 @@ fn is_better_than_nothing(member: &ServiceState, stay: Choice, choices: &[Choice
 }
 
 /// Returns the reason to end a run that would delay the remedy.
-fn run_in_the_way(member: &ServiceState, remedy: Action) -> Option<Ending> {
+fn run_in_the_way(member: &ServiceState, decision: &ServiceDecision, remedy: Action) -> Option<Ending> {
     let run = member.run?;
     let can_wait = matches!(run, Run::AfterMove | Run::Rejoin { .. });
     let is_confirmed = member.outage.is_some_and(|outage| outage.stage == OutageStage::Confirmed);
     match remedy {
         Action::LiftFence if can_wait => Some(Ending::ActiveIsFenced),
         Action::RestoreTraffic if can_wait => Some(Ending::TrafficIsAstray),
-        Action::LiftFence | Action::FailOver(_) if is_confirmed && !may_end_outage(member, run) => {
+        Action::LiftFence | Action::FailOver(_) if is_confirmed && !may_end_outage(member, decision, run) => {
             Some(Ending::ActiveIsDown)
         }
         // A start runs beside any other run, and waits only for a return to this region.
@@ -191,13 +191,13 @@ fn run_in_the_way(member: &ServiceState, remedy: Action) -> Option<Ending> {
 }
 
 /// True if the run is itself a way out of the outage, and has not used up its time. Any other gives way at once.
-fn may_end_outage(member: &ServiceState, run: Run) -> bool {
+fn may_end_outage(member: &ServiceState, decision: &ServiceDecision, run: Run) -> bool {
     match run {
         Run::AfterMove | Run::Maintenance => false,
         // A copy may take many times its estimate and still meet the RTO, so that is its deadline.
-        Run::Rejoin { is_by_operator, is_stopped } => {
+        Run::Rejoin { outlasts_rto, is_stopped } => {
             let is_late = member.outage.is_some_and(|outage| outage.is_late);
-            is_rejoin_way_out(member) && !is_stopped && (is_by_operator || !is_late)
+            is_rejoin_way_out(member, decision) && !is_stopped && (outlasts_rto || !is_late)
         }
         Run::Reinstate { is_overdue, .. } => {
             // With every region lost it delays nothing, and may be calling a name back from a replaced primary.
@@ -214,10 +214,16 @@ fn may_end_outage(member: &ServiceState, run: Run) -> bool {
 }
 
 /// True if a new standby is the way out of an outage: only the application has failed, and no region can take over yet.
-pub(crate) fn is_rejoin_way_out(member: &ServiceState) -> bool {
+/// One in which another member could not serve is no way out.
+pub(crate) fn is_rejoin_way_out(member: &ServiceState, decision: &ServiceDecision) -> bool {
+    let is_open = |id: RegionId| member[id].can_take_over() && decision.choice(id).taken_down.is_none();
+    is_rejoin_worth_waiting_for(member) && !member.others().any(is_open)
+}
+
+/// True if the databases work in an outage, so that a move after a rejoin loses nothing, and nobody has chosen to go at once.
+pub(crate) fn is_rejoin_worth_waiting_for(member: &ServiceState) -> bool {
     member[ACTIVE].database == Database::Writable
         && member.outage.is_some_and(|outage| outage.spares_databases && outage.answer != Answer::Approved)
-        && !member.can_other_take_over()
 }
 
 /// Returns what a move that goes on needs beside its run.
@@ -284,9 +290,11 @@ fn standby_work(member: &ServiceState, relocation: Relocation, id: RegionId, act
     }
     let is_calm = match member.outage {
         None => !region.database.takes_writes(),
-        // If only the application fails, a new standby may be the way out.
+        // If only the application fails, a new standby may be the way out. One that has not been probed since the last run
+        // keeps its turn, and is rejoined once it answers.
         Some(_) => {
-            active.database == Database::Writable && matches!(region.database, Database::Standby | Database::Fenced)
+            active.database == Database::Writable
+                && matches!(region.database, Database::Standby | Database::Fenced | Database::Unknown)
         }
     };
     // In an outage, clients that were left at our fence are served by neither side.

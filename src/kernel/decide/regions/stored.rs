@@ -53,6 +53,13 @@ impl<'a> Direction<'a> {
         ledger.roles.get(self.service())?.pending.get(&self.pair.to)
     }
 
+    /// True if `to` is rejoined in an outage even when that misses the RTO: a switchover has asked for it, or it is a
+    /// standby of the former active region, and has no writes of its own.
+    pub(crate) fn is_rejoin_due_in_any_case(self, ledger: &Ledger) -> bool {
+        self.pending(ledger)
+            .is_some_and(|pending| pending.is_rejoin_ordered() || (pending.is_orphan(self.pair) && !pending.is_stale))
+    }
+
     /// True if `to` is recorded as a copy under test.
     pub(crate) fn is_test_copy(self, ledger: &Ledger) -> bool {
         ledger.roles.get(self.service()).is_some_and(|roles| roles.test_copies.contains(&self.pair.to))

@@ -34,7 +34,8 @@ fn is_triggered(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool 
 pub(crate) fn time_for_rejoin(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<Duration> {
     let (owner, incident) = open_incident(inputs, &active_directions(inputs.settings, inputs, direction.service()))?;
     let assessment = assess(inputs.settings, inputs, now, direction.service())?;
-    is_rejoin_way_out(&assessment.member).then(|| time_to_decide(inputs, now, owner.scenario, incident))
+    is_rejoin_way_out(&assessment.member, &assessment.decision)
+        .then(|| time_to_decide(inputs, now, owner.scenario, incident))
 }
 
 /// True if another active direction of the service handles and announces the state of the active region.

@@ -7,7 +7,9 @@ use crate::decide::regions::parts::{leave_out, without};
 use crate::decide::regions::stored::Direction;
 use crate::decide::regions::target::take_over_incident;
 use crate::engine::cluster::standalone::standalone_incident;
-use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change, with_smaller_loss};
+use crate::engine::commands::access::two_person_rule::{
+    EarlierApprovals, collect_approval, plan_change, with_smaller_loss,
+};
 use crate::engine::commands::failback::start_failback;
 use crate::engine::commands::lookup::{require_open_for_scenario, require_plan};
 use crate::engine::commands::moves::lookup::{
@@ -206,12 +208,14 @@ fn start_manual_run(
             return Ok(answer);
         }
     }
+    let earlier = EarlierApprovals::of(cx, &change, command);
     let by = match collect_approval(cx, now, by, &change, command)? {
         Ok(approvers) => approvers.into_names(),
         Err(pending) => return Ok(pending),
     };
     if let Some((run, direction)) = replaced.zip(direction) {
-        make_way(cx, now, &run, &by, direction)?;
+        let result = make_way(cx, now, &run, &by, direction);
+        earlier.keep_if_refused(cx, now, result)?;
     }
     let incident = incident.or_else(|| {
         // The operator may have chosen another target than the open incident's.

@@ -302,6 +302,12 @@ impl Ledger {
         self.runs.get(&shared.lead)
     }
 
+    /// True if a run that accompanies this one has fenced, promoted or moved traffic. `members` are the services of its unit.
+    pub(crate) fn has_follower_begun(&self, lead: &RunLedger, members: &[ServiceName]) -> bool {
+        let follows = |run: &&RunLedger| self.lead_of(run).is_some_and(|own| own.id == lead.id);
+        members.iter().filter_map(|member| self.active_run_of(member)).filter(follows).any(RunLedger::has_begun_move)
+    }
+
     /// Returns the number of active runs, not counting drills, reprotects, resizes and scheduled runs.
     pub(crate) fn moving_services(&self) -> usize {
         self.active_by_service.len() - self.lookup().not_moving.len()

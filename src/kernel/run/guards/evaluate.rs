@@ -207,6 +207,7 @@ impl<'a> RunGuards<'a> {
             || self.gate == Gate::AfterPromotion
             // The step at the gate was just observed as not done, regardless of its earlier attempts.
             || steps.any(|index| index != self.step && self.run.may_have_changed(index))
+            || self.inputs.ledger.has_follower_begun(self.run, self.inputs.decider.units().group_of(&self.run.service))
             || is_broken(Sabotage::GuardsEndAtFirstChange)
         {
             return None;

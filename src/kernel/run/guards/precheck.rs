@@ -110,7 +110,10 @@ pub(crate) fn drive_precheck(cx: &mut RunContext<'_>, now: Now, driver: &mut Dri
         return false;
     }
     let run = cx.journal.run(&driver.run);
-    if run.has_changes() || run.accepted.iter().any(accepts_working_primary) {
+    // A lead without a database may have changed nothing, long after its unit has begun to move. To end its run then would
+    // leave some members in each region (right.toml: "a precheck is not repeated").
+    let has_unit_begun = || cx.journal.ledger().has_follower_begun(run, cx.decider.units().group_of(&run.service));
+    if run.has_changes() || run.accepted.iter().any(accepts_working_primary) || has_unit_begun() {
         driver.precheck = Precheck::Open;
         return false;
     }

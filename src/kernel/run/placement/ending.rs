@@ -7,17 +7,19 @@ use crate::decide::placement::choices::Obstacle;
 use crate::decide::placement::ending::Ending;
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::evidence::evidence;
+use crate::decide::placement::observe::held_up::open_steps;
 use crate::decide::placement::observe::progress::arrived_member;
 use crate::decide::placement::service_state::{
     ACTIVE, Control, Database, Machines, MoveKind, MoveProgress, MoveStage, RegionId,
 };
 use crate::decide::policy::effective_mode;
-use crate::decide::regions::stored::Direction;
+use crate::decide::regions::stored::{Direction, roles_after_move, store_roles};
+use crate::decide::sizes::differences::compare_after_move;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;
-use crate::model::{AbortCause, Applied, EffectKind, JournalEntry, Mode, Now, RunId, StepEnd};
+use crate::model::{AbortCause, Applied, EffectKind, JournalEntry, Mode, Now, RunId, StepEnd, Work};
 use crate::notify::context::Emitter;
 use crate::plan::router_check::is_router_check;
 use crate::run::abandon::abandon;
@@ -36,6 +38,8 @@ pub(super) fn end_run(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment
     let id = run.id.clone();
     if ending == Ending::TargetRestarted {
         end_keeping_target(cx, now, assessment, &id, cause);
+    } else if ending == Ending::OnlyDatabasesArrived {
+        end_in_target(cx, now, assessment, &id, cause);
     } else if should_undo(assessment, run, ending) {
         nothing_depends_on(cx.commit(now, JournalEntry::RunAborting { run: id, cause, compensate: true }));
     } else {
@@ -51,6 +55,20 @@ fn end_keeping_target(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment
     dismiss(cx, now, id, cause);
     drive(cx, now);
     nothing_depends_on(target.restore(cx, now));
+}
+
+/// Ends a move, and makes its target the active region all the same.
+fn end_in_target(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, id: &RunId, cause: AbortCause) {
+    let Some(direction) = assessment.member.current_move().map(|current| assessment.direction(current.to)) else {
+        return;
+    };
+    let roles = roles_after_move(cx.inputs(), now, direction, Some(cx.journal.run(id)), &[]);
+    dismiss(cx, now, id, cause);
+    drive(cx, now);
+    if !cx.journal.ledger().is_active(id) {
+        compare_after_move(&mut cx.decide_context(), now, direction, direction.scenario.plan.as_ref());
+        nothing_depends_on(store_roles(&mut cx.decide_context(), now, direction.service(), roles));
+    }
 }
 
 /// False if what is to follow could not start either.
@@ -77,6 +95,12 @@ fn may_end(cx: &RunContext<'_>, now: Now, assessment: &Assessment<'_>, run: &Run
         | Ending::OutOfTime
         | Ending::Overtaken
         | Ending::OtherServes(_) => !cx.is_suspended(&run.id),
+        // In another mode, the run is the only thing that sends the clients if the application comes up after all.
+        Ending::OnlyDatabasesArrived => {
+            !cx.is_suspended(&run.id)
+                && effective_mode(cx.settings, cx.journal.ledger(), scenario) == Mode::Auto
+                && open_steps(run).all(|step| matches!(run.plan.steps[step].work, Work::VerifyProbe { .. }))
+        }
         Ending::FenceFailed | Ending::TargetRestarted | Ending::BetterChoice(_) => {
             !cx.is_suspended(&run.id) && effective_mode(cx.settings, cx.journal.ledger(), scenario) != Mode::AlertOnly
         }
@@ -95,10 +119,10 @@ fn cause(assessment: &Assessment<'_>, run: &RunLedger, ending: Ending) -> Option
         Ending::ActiveIsDown => gave_way(AbortReason::ActiveIsDown { active }),
         Ending::ActiveIsFenced => gave_way(AbortReason::ActiveIsFenced { active }),
         Ending::TrafficIsAstray => gave_way(AbortReason::TrafficIsAstray { active }),
-        Ending::UnitMoves if to.is_some() => Some(AbortCause::Superseded {
+        Ending::UnitMoves | Ending::OnlyDatabasesArrived if to.is_some() => Some(AbortCause::Superseded {
             reason: AbortReason::CannotFinish { target: assessment.name(to?) }.to_string(),
         }),
-        Ending::UnitMoves => gave_way(AbortReason::UnitMoves),
+        Ending::UnitMoves | Ending::OnlyDatabasesArrived => gave_way(AbortReason::UnitMoves),
         Ending::Overtaken => gave_way(AbortReason::Overtaken { active, target: assessment.name(to?) }),
         Ending::OtherServes(region) => gave_way(AbortReason::MovedByOthers { to: assessment.name(region) }),
         Ending::SourceIsLost => given_up(AbortReason::SourceIsLost { active }),

@@ -182,8 +182,7 @@ fn reprotect_due(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, pending
     Some(if may_resume { retry_at.max(returned_at + RESUME_TIMEOUT) } else { retry_at })
 }
 
-/// True if the service could move to the direction's `to` once that is a standby: within its RTO, or back from a
-/// switchover.
+/// True if the service could move to the direction's `to` once that is a standby, and the time for that is well spent.
 fn would_end_outage(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
     let Some(plan) = direction.pair.reprotect.as_ref().and_then(|plan| inputs.settings.plan(plan)) else {
         return false;
@@ -192,8 +191,9 @@ fn would_end_outage(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> b
     // The health check of the region that a switchover has left may fail only because its database is fenced.
     (is_ordered || direction.scenario.requires.iter().all(|need| inputs.monitor.truth(need, now.mono) == Truth::True))
         && check_source_database(inputs, now, direction).is_ok()
-        && time_for_rejoin(inputs, now, direction)
-            .is_some_and(|time| is_ordered || plan_duration(inputs.ledger, plan) < time)
+        && time_for_rejoin(inputs, now, direction).is_some_and(|time| {
+            direction.is_rejoin_due_in_any_case(inputs.ledger) || plan_duration(inputs.ledger, plan) < time
+        })
 }
 
 /// Returns another region's reprotect if it is failing or its database is down, and so must give way to the first

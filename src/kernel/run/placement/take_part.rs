@@ -3,6 +3,7 @@
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Occasion, Request, admit};
 use crate::decide::placement::observe::evidence::evidence;
+use crate::decide::placement::observe::parts::is_standby_idle;
 use crate::decide::placement::observe::progress::arrived_member;
 use crate::decide::placement::service_state::{Database, Traffic};
 use crate::decide::policy::effective_mode;
@@ -65,9 +66,13 @@ fn catch_up_with_unit(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_
         && observed.source_traffic == Traffic::Here;
     join_unit(cx, now, direction);
     let inputs = cx.inputs();
-    // In mode `auto`, the unit is about to go on to a third region if the application works there.
+    // In mode `auto`, the unit is about to go on to a third region if the application works there, or waits to be started.
     let will_go_on = || {
-        let works = |other: Direction<'_>| evidence(inputs, now, other).target_application == Health::Up;
+        let works = |other: Direction<'_>| {
+            let observed = evidence(inputs, now, other);
+            observed.target_application == Health::Up
+                || (observed.target_follows && is_standby_idle(inputs, now, other))
+        };
         effective_mode(inputs.settings, inputs.ledger, direction.scenario) == Mode::Auto
             && active_directions(inputs.settings, inputs, direction.service()).into_iter().any(works)
     };

@@ -19,7 +19,7 @@ use crate::run::state::driver::Driver;
 use crate::run::state::shared::SharedStep;
 use crate::run::steps::end::end_step;
 use crate::run::steps::waits::{
-    awaits_decision, awaits_only_application, free_steps, is_given_up, is_worth_turning_back,
+    awaits_decision, awaits_only_application, free_steps, is_given_up, is_worth_turning_back, is_yet_to_work,
 };
 use crate::wording::endings::AbortReason;
 use crate::wording::steps::StepEvidence;
@@ -78,7 +78,7 @@ impl Barriers {
             drivers.iter().filter(|driver| !driver.precheck.is_open()).map(|driver| &driver.run).collect();
         for driver in drivers.iter().filter(|driver| ledger.is_active(&driver.run)) {
             let run = &ledger.runs[&driver.run];
-            if driver.delegated.iter().any(|shared| prechecking.contains(&shared.with.0)) {
+            if ledger.lead_of(run).is_some_and(|lead| prechecking.contains(&lead.id)) {
                 barriers.unconfirmed.insert(run.id.clone());
             }
             let routes = driver.shared.iter().filter(|shared| is_route_of_other_member(ledger, run, shared));
@@ -107,6 +107,7 @@ impl Barriers {
         }
         for mut unit in units.into_values().filter(|unit| unit.len() > 1) {
             barriers.hold_routes(inputs, now, &unit);
+            barriers.hold_routes_until_all_work(inputs, now, &unit);
             unit.retain(|driver| ledger.runs[&driver.run].is_switchover());
             if unit.len() > 1 {
                 barriers.hold_interruptions(ledger, &unit);
@@ -130,6 +131,37 @@ impl Barriers {
         for run in runs().filter(|run| run.id != failing.id) {
             let routes = run.steps_with(EffectKind::Route).filter(|step| awaits_decision(inputs, now, run, *step));
             self.unprepared.extend(routes.map(|step| ((run.id.clone(), step), failing.id.clone())));
+        }
+    }
+
+    /// Lets no service of a planned move send its clients before all have passed their health checks in the target.
+    ///
+    /// An application that runs in one region at a time cannot be checked before the move. If it does not come up, one
+    /// service goes back by itself. A unit can do so only until the first name has moved, and would leave that member down
+    /// (right.toml: "a unit goes back for a member that does not come up").
+    ///
+    /// A member that comes `after` another may need its name to pass, so such a unit does not wait.
+    fn hold_routes_until_all_work(&mut self, inputs: Inputs<'_>, now: Now, unit: &[&Driver]) {
+        let runs = || unit.iter().map(|driver| &inputs.ledger.runs[&driver.run]);
+        let is_planned = |run: &RunLedger| inputs.ledger.lead_of(run).unwrap_or(run).is_planned_switchover();
+        let needs_member = |run: &RunLedger| {
+            let mut needed = inputs.decider.service(&run.service).into_iter().flat_map(|service| &service.after);
+            needed.any(|other| inputs.decider.units().is_same_group(&run.service, other))
+        };
+        if !runs().all(is_planned)
+            || !runs().any(RunLedger::has_begun_move)
+            || runs().any(|run| run.has_routed() || needs_member(run))
+        {
+            return;
+        }
+        // With two of them, each run has one that is not itself.
+        let unproven = Vec::from_iter(runs().filter(|run| is_yet_to_work(inputs, now, run)).take(2));
+        for run in runs() {
+            let Some(awaited) = unproven.iter().find(|other| other.id != run.id) else { continue };
+            // The name of a database comes before another name, and the applications need it.
+            let needed = steps_before(&run.plan, EffectKind::Route);
+            let routes = run.steps_with(EffectKind::Route).filter(|step| !needed.contains(&run.plan.steps[*step].name));
+            self.unprepared.extend(routes.map(|step| ((run.id.clone(), step), awaited.id.clone())));
         }
     }
 

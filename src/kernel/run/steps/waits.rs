@@ -6,6 +6,7 @@
 //! | a fence, a resize or a rejoin of the same server | (a rejoin need not be) | that run is ended, and stays owed |
 //! | a member that still prepares for a common step | and is down in every region | the step begins without it |
 //! | a member that is to change a name or to promote a server for both | and is down in every region | this run does so |
+//! | a member of a planned move whose health check has yet to pass | for half the RTO | the unit goes back, or the names move |
 //! | another service that is to promote a database which both can do without | (it need not be) | the step fails, and a resize takes over |
 //! | an aborted move that undoes its steps | at a target that is silent | that run ends (`undo`), and the decision sets right what is left |
 //!
@@ -108,10 +109,25 @@ pub(super) fn is_worth_turning_back(inputs: Inputs<'_>, now: Now, run: &RunLedge
     let fails = |guards: RunGuards<'_>| {
         guards.target_down(CheckContext::AtGate(now.mono)).is_some() && !guards.is_overruled(StopReason::TargetDown)
     };
-    // A health check that fails is not enough: it may need the name of another member.
+    // In an outage, a health check that fails is not enough: the others are down too, and must not wait for it.
     let has_start_failed = run.step_indexes().any(|step| is_start_failing(run, step));
     run.abort.is_none()
         && (has_start_failed || RunGuards::new(inputs, now, run, route, Gate::BeforeTraffic).is_some_and(fails))
+        && assess(inputs.settings, inputs, now, &run.service).is_some_and(|own| can_turn_back(&own.unit.situation))
+}
+
+/// True if a member of a planned move is not yet known to work in the target, and the unit could still go back.
+///
+/// The decision gives such a move up after half the RTO. The wait ends a little later in any case.
+pub(super) fn is_yet_to_work(inputs: Inputs<'_>, now: Now, run: &RunLedger) -> bool {
+    let Some((route, scenario)) = run.steps_with(EffectKind::Route).last().zip(inputs.decider.scenario(&run.scenario))
+    else {
+        return false;
+    };
+    let patience = scenario.rto.get() / 2 + FIRST_ACCEPTANCE * 2;
+    run.abort.is_none()
+        && !run.is_step_ready(route)
+        && run.interrupted_at().is_none_or(|since| now.wall.since(since) < patience)
         && assess(inputs.settings, inputs, now, &run.service).is_some_and(|own| can_turn_back(&own.unit.situation))
 }
 

@@ -231,10 +231,18 @@ fn every_pair_of_faults_ends_writable_or_one_command_away() {
             tried += 1;
             let mut case = pair.play(position + 1);
             // At the very end of a run, the probes have yet to show what it has changed.
-            let result = case.command(command.clone()).or_else(|_| {
+            let mut result = case.command(command.clone()).or_else(|_| {
                 case.tick();
                 case.command(command.clone())
             });
+            // The command line waits for a call in flight.
+            let deadline = case.elapsed() + Duration::from_secs(RECOVERY_SECS);
+            while result.as_ref().is_err_and(|refusal| refusal.code == kernel::Refusal::CALL_IN_FLIGHT)
+                && case.elapsed() < deadline
+            {
+                case.tick();
+                result = case.command(command.clone());
+            }
             if let Err(refusal) = result {
                 failures.push(format!("{name}: {command:?} is refused ({refusal}) after: {subject}"));
             }

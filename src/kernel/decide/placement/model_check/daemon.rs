@@ -10,7 +10,7 @@ use crate::decide::placement::service_state::{
     Region, RegionId, Replication, Router, Run, ServiceState, Succession, Traffic, UnitRegionId, Writes,
 };
 use crate::decide::placement::situation::{Phase, ServiceId, Situation, UnitMove};
-use crate::decide::placement::work::{StandbyWork, required_work};
+use crate::decide::placement::work::{StandbyWork, is_rejoin_way_out, required_work};
 
 /// A rule of the design that the daemon is made to go without, by hiding from it what the rule depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +27,10 @@ pub(super) enum Omitted {
     OutdatedAcceptance,
     /// An application that the daemon has stopped has not failed.
     OwnStop,
+    /// Restoring service goes first: a rejoin gives way.
+    Rule12,
+    /// A fence that a recovery has not waited for stays owed.
+    OwedFence,
 }
 
 /// What the journal says about a region other than the active one.
@@ -58,6 +62,8 @@ pub(super) struct Daemon {
     active: usize,
     entries: Vec<Entry>,
     attempt: Option<Attempt>,
+    /// The region that a run is making a standby. That may take any time, and no other run starts beside it.
+    rejoining: Option<usize>,
     /// The regions that were down when it last started, and that it has not seen since.
     unseen: Vec<bool>,
     /// The regions to which a move was given up during this outage.
@@ -93,6 +99,7 @@ impl Daemon {
             active: 0,
             entries,
             attempt: None,
+            rejoining: None,
             unseen: none.clone(),
             tried: none.clone(),
             has_served: none,
@@ -133,6 +140,10 @@ impl Daemon {
 
     pub(super) fn is_moving(&self) -> bool {
         self.attempt.is_some()
+    }
+
+    pub(super) fn is_rejoining(&self, region: usize) -> bool {
+        self.rejoining == Some(region)
     }
 
     pub(super) fn knows_every_region(&self) -> bool {
@@ -184,13 +195,17 @@ impl Daemon {
             has_worsened: self.has_worsened && omitted != Some(Omitted::Rule6),
             repair: None,
         };
+        let rejoin = self.rejoining.map(|_| match omitted {
+            Some(Omitted::Rule12) => Run::Other,
+            _ => Run::Rejoin { outlasts_rto: false, is_stopped: false },
+        });
         ServiceState {
             control: Control::Ours,
             regions,
             fence: FenceOwner::Daemon,
             router: if has_failed && omitted != Some(Omitted::Rule2) { Router::Fails } else { Router::Works },
             outage: (is_down && !(is_own_fence && active.role == Role::Fenced)).then_some(outage),
-            run: self.attempt.map(|attempt| Run::Move(self.observe_move(world, attempt, omitted))),
+            run: self.attempt.map(|attempt| Run::Move(self.observe_move(world, attempt, omitted))).or(rejoin),
             is_in_window: self.is_in_window,
             unit_regions: (0..self.entries.len()).map(UnitRegionId).collect(),
             databases: Vec::new(),
@@ -263,6 +278,7 @@ impl Daemon {
                 Entry::None | Entry::Orphaned => Succession::Current,
             },
             awaits_rejoin: self.entries[region] != Entry::None,
+            is_half_rejoined: self.is_rejoining(region) && world.is_writable(self.active),
             was_tried: self.tried[region],
             ..plain
         }
@@ -326,11 +342,12 @@ impl Daemon {
             let region = order[id.0];
             match standby_work {
                 StandbyWork::Fence => return world.sites[region].role = Role::Fenced,
-                StandbyWork::Rejoin if self.may_rejoin(world, region) => return self.rejoin(world, region),
+                StandbyWork::Rejoin if self.may_rejoin(world, &member, region) => return self.rejoining = Some(region),
                 StandbyWork::Rejoin => {}
             }
         }
         match work.action {
+            Action::FailOver(_) | Action::LiftFence | Action::RestoreTraffic if self.rejoining.is_some() => {}
             Action::FailOver(to) if self.is_auto || self.answer == Some(true) => {
                 let is_open =
                     decision.choice(to).is_affordable() && failover_objection(&member, decision.choice(to)).is_none();
@@ -340,7 +357,7 @@ impl Daemon {
                 }
             }
             Action::AskAgain => (self.answer, self.has_worsened) = (None, false),
-            Action::LiftFence => self.reinstate(world),
+            Action::LiftFence => self.reinstate(world, omitted),
             Action::RestoreTraffic if self.is_auto => self.restore_traffic(world),
             Action::Adopt(id) => {
                 let (old, is_kept) = (self.active, member[id].lacks > Writes::WithinRpo);
@@ -374,14 +391,24 @@ impl Daemon {
         }
     }
 
-    fn may_rejoin(&self, world: &World, region: usize) -> bool {
-        self.is_auto && world.sites[region].is_up && self.entries[region] != Entry::Kept && self.attempt.is_none()
+    fn may_rejoin(&self, world: &World, member: &ServiceState, region: usize) -> bool {
+        let is_idle = self.attempt.is_none() && self.rejoining.is_none();
+        let is_wanted = member.outage.is_none() || is_rejoin_way_out(member, &for_service(member));
+        self.is_auto && world.sites[region].is_up && self.entries[region] != Entry::Kept && is_idle && is_wanted
     }
 
-    fn rejoin(&mut self, world: &mut World, region: usize) {
-        (world.sites[region].role, world.sites[region].log) =
-            (Role::StandbyOf(self.active), world.sites[self.active].log);
-        (self.entries[region], self.has_served[region]) = (Entry::None, false);
+    /// Ends the rejoin. Its gate lets it overwrite the region only if the decision still calls for that.
+    pub(super) fn finish_rejoin(&mut self, world: &mut World, omitted: Option<Omitted>) {
+        let Some(region) = self.rejoining else { return };
+        self.track(world);
+        let member = self.member(world, omitted);
+        let work = required_work(&member, &for_service(&member)).standby_work;
+        self.rejoining = None;
+        if world.sites[region].is_up && work.contains(&(self.id_of(region), StandbyWork::Rejoin)) {
+            (world.sites[region].role, world.sites[region].log) =
+                (Role::StandbyOf(self.active), world.sites[self.active].log);
+            (self.entries[region], self.has_served[region]) = (Entry::None, false);
+        }
     }
 
     fn start(&mut self, world: &World, to: usize, kind: MoveKind) {
@@ -447,12 +474,13 @@ impl Daemon {
                 earlier => earlier,
             };
         }
-        (self.active, self.attempt, self.answer) = (to, None, None);
+        (self.active, self.attempt, self.rejoining, self.answer) = (to, None, None, None);
         self.has_served.fill(false);
         self.tried.fill(false);
     }
 
     fn give_up(&mut self, world: &World) {
+        self.rejoining = None;
         let Some(attempt) = self.attempt.take() else { return };
         self.tried[attempt.to] = true;
         if attempt.stage == MoveStage::Promoted && world.sites[attempt.to].role == Role::Primary {
@@ -460,10 +488,16 @@ impl Daemon {
         }
     }
 
-    fn reinstate(&mut self, world: &mut World) {
+    /// Takes the service back. It does not wait for the fence of a region that is down.
+    fn reinstate(&mut self, world: &mut World, omitted: Option<Omitted>) {
         for region in 0..self.entries.len() {
-            if self.entries[region] == Entry::LeftBehind(Succession::Replaced) && world.is_writable(region) {
+            if self.entries[region] != Entry::LeftBehind(Succession::Replaced) {
+                continue;
+            }
+            if world.is_writable(region) {
                 world.sites[region].role = Role::Fenced;
+            } else if omitted == Some(Omitted::OwedFence) {
+                self.entries[region] = Entry::None;
             }
         }
         world.sites[self.active].role = Role::Primary;
@@ -471,7 +505,7 @@ impl Daemon {
 
     /// Starts a switchover, if the service serves and the region is its standby.
     pub(super) fn switch_over(&mut self, world: &World, to: usize) -> bool {
-        let is_ready = self.attempt.is_none()
+        let is_ready = (self.attempt.is_none() && self.rejoining.is_none())
             && (world.is_served() && world.traffic == self.active && world.api != Api::Silent)
             && (world.source_of(to) == Some(self.active) && world.works(to));
         if is_ready {
@@ -483,7 +517,7 @@ impl Daemon {
     /// Returns the region of the first command that a page offers while the clients are not served.
     pub(super) fn first_offer(&self, world: &World, omitted: Option<Omitted>) -> Option<usize> {
         let member = self.member(world, omitted);
-        // This world has no disks, and its reprotects need no command and no time.
+        // This world has no disks, and its reprotects need no command.
         let circumstances = Circumstances {
             serving: Serving::Nowhere,
             has_region_to_rejoin: false,
@@ -516,7 +550,7 @@ impl Daemon {
         if world.api == Api::Silent {
             world.sites[region].role = Role::Primary;
         } else {
-            self.reinstate(world);
+            self.reinstate(world, None);
         }
         self.restore_traffic(world);
     }

@@ -24,11 +24,13 @@ const STUCK: &str = "in the end it serves, if a choice within the RPO is open";
 const ALONE: &str = "in mode auto, that takes no person while only machines fail";
 const DENIAL: &str = "a denial does not outlast the fault that it was about";
 const RETURN: &str = "an accepted loss is not carried out after the region that has the writes is back";
+const ONE_PRIMARY: &str = "while only machines fail, every other primary is fenced once the service serves";
 const WINDOW: &str = "in a window, it pages if only its fence keeps the clients from writing";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Event {
     DaemonActs,
+    RejoinEnds,
     TimePasses,
     Answers(bool),
     RunsFirstCommand,
@@ -89,7 +91,12 @@ impl Search {
         let is_hidden = state.is_misdirected && world.api == Api::Silent;
         (0..self.regions).filter(move |region| {
             let has_clients = world.traffic == *region && !is_hidden;
-            world.works(*region) && world.lacks(*region) <= 1 && (has_clients || world.api == Api::Works)
+            // Without its source, a rejoin has to give way.
+            let is_overwritten = state.daemon.is_rejoining(*region) && world.is_writable(world.traffic);
+            world.works(*region)
+                && world.lacks(*region) <= 1
+                && (has_clients || world.api == Api::Works)
+                && !is_overwritten
         })
     }
 
@@ -97,9 +104,9 @@ impl Search {
         !state.world.is_served() && self.open_regions(state).next().is_some() && self.is_at_rest(state)
     }
 
-    fn let_daemon_act(&self, state: &mut State) {
+    fn let_daemon_act(&self, state: &mut State, act: fn(&mut Daemon, &mut World, Option<Omitted>)) {
         let (before, was_moving) = (state.world.clone(), state.daemon.is_moving());
-        state.daemon.step(&mut state.world, self.omitted);
+        act(&mut state.daemon, &mut state.world, self.omitted);
         let world = &mut state.world;
         if before.is_served() && !world.is_served() && !was_moving {
             state.broken = Some(FENCE);
@@ -199,7 +206,7 @@ impl Model for Search {
     fn actions(&self, state: &State, events: &mut Vec<Event>) {
         use Event::{ApplicationFails, FenceLiftedByHand, Lost, MovedByHand, PromotedForTest, RecordSet, Switchover};
         events.extend([Event::DaemonActs, Event::TimePasses, Event::RunsFirstCommand, Event::ApiRecovers]);
-        events.extend([Event::Answers(true), Event::Answers(false)]);
+        events.extend([Event::RejoinEnds, Event::Answers(true), Event::Answers(false)]);
         events
             .extend((0..self.regions).flat_map(|region| [Event::Returns(region), Event::ApplicationRecovers(region)]));
         if state.faults < self.max_faults {
@@ -214,7 +221,8 @@ impl Model for Search {
     fn next_state(&self, state: &State, event: Event) -> Option<State> {
         let mut next = State { broken: None, ..state.clone() };
         match event {
-            Event::DaemonActs => self.let_daemon_act(&mut next),
+            Event::DaemonActs => self.let_daemon_act(&mut next, Daemon::step),
+            Event::RejoinEnds => self.let_daemon_act(&mut next, Daemon::finish_rejoin),
             // The daemon is quick, so no batch of writes falls between two of its steps.
             Event::TimePasses if self.is_at_rest(state) => {
                 if next.world.is_served() {
@@ -250,7 +258,7 @@ impl Model for Search {
         }
         next.is_misdirected &= next.world.sites[traffic].role != Role::Primary;
         // Who sends clients to a primary has given up what it lacks, once they can write there.
-        if event != Event::DaemonActs && next.world.is_writable(traffic) {
+        if !matches!(event, Event::DaemonActs | Event::RejoinEnds) && next.world.is_writable(traffic) {
             next.world.settle_on(traffic);
         }
         next.world.forget_common_batches();
@@ -273,6 +281,13 @@ impl Model for Search {
             Property::<Self>::always(DENIAL, |search, state| {
                 let could_move = search.open_regions(state).next().is_some() && !state.daemon.is_in_window;
                 !state.is_denial_outdated || !could_move || state.world.is_served() || !search.is_at_rest(state)
+            }),
+            Property::<Self>::always(ONE_PRIMARY, |search, state| {
+                let world = &state.world;
+                let primaries = (0..search.regions).filter(|region| world.is_writable(*region)).count();
+                // A silent router does not show which side has the clients.
+                let is_excused = state.have_people_acted || state.daemon.is_in_window || world.api == Api::Silent;
+                primaries < 2 || !world.is_served() || is_excused || !search.is_at_rest(state)
             }),
             Property::<Self>::always(FENCE, |_, state| state.broken != Some(FENCE)),
             Property::<Self>::always(LOSS, |_, state| state.broken != Some(LOSS)),
@@ -315,8 +330,12 @@ fn search_fails_without_a_rule() {
         (Omitted::Rule6, DENIAL),
         (Omitted::OutdatedAcceptance, RETURN),
         (Omitted::OwnStop, HARM),
+        (Omitted::Rule12, ALONE),
+        (Omitted::OwedFence, ONE_PRIMARY),
     ] {
-        let search = Search { regions: 2, max_faults: 3, omitted: Some(rule) };
+        // A rejoin can only be in the way of a move to a third region.
+        let regions = if rule == Omitted::Rule12 { 3 } else { 2 };
+        let search = Search { regions, max_faults: 3, omitted: Some(rule) };
         let checker = search.checker().finish_when(HasDiscoveries::AnyOf([property].into())).spawn_bfs().join();
         let path = checker.discovery(property).unwrap_or_else(|| panic!("without {rule:?}, still {property}"));
         println!("without {rule:?}: {:?}", path.into_actions());

@@ -55,7 +55,7 @@ pub(crate) fn observe_alert_state(
     let is_attempt = match member.run {
         Some(Run::Move(_) | Run::Reinstate { .. }) => true,
         // Any command would end the rejoin after which the service can move with all its writes.
-        Some(Run::Rejoin { is_stopped: false, .. }) => is_rejoin_way_out(member),
+        Some(Run::Rejoin { is_stopped: false, .. }) => is_rejoin_way_out(member, &assessment.decision),
         _ => false,
     };
     let is_blocked = !is_attempt

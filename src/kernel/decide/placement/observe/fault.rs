@@ -54,6 +54,33 @@ pub(crate) fn settled_at(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettin
     Some(last_run_end(inputs, now, &scenario.service)? + scenario.confirm_for.get().max(MIN_SETTLING_TIME))
 }
 
+/// Returns the earliest time for a member's next move, if its last two were for its application, and the second was given up.
+///
+/// Each such move interrupts the members that work. A third would probably fail like the others, so it is neither started
+/// nor asked for until an RTO has passed (right.toml: "a unit is not moved again and again"). An order is not held, nor
+/// a failover after the loss of a database.
+pub(crate) fn next_try_at(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Option<MonoTime> {
+    let direction = Direction::at(inputs.settings, index)?;
+    let (service, rto) = (direction.service(), direction.scenario.rto.get());
+    let incident = inputs.ledger.open_incident(&direction.scenario.name)?;
+    if inputs.decider.units().group_of(service).is_empty() || !is_application_failure(inputs, now, direction, incident)
+    {
+        return None;
+    }
+    let recent = inputs.ledger.runs.newest(None).take_while(|run| now.wall.since(run.started) < rto.saturating_mul(3));
+    let mut moves = recent.filter(|run| run.service == *service && !run.is_reprotect() && !run.is_reinstatement());
+    let (last, earlier) = (moves.next()?, moves.next()?);
+    let (_, ended) = last.ended.filter(|_| last.is_superseded())?;
+    let was_in_vain = |run: &RunLedger| run.is_outage_switchover() && run.has_begun_move();
+    // A region that has not had its try is no repetition.
+    let is_known = |run: &RunLedger| {
+        let way = Direction::named(inputs.settings, inputs, &run.scenario);
+        way.is_some_and(|way| [&way.pair.from, &way.pair.to].contains(&&direction.pair.to))
+    };
+    (was_in_vain(&last) && was_in_vain(&earlier) && (is_known(&last) || is_known(&earlier)))
+        .then(|| now.mono_of(ended) + rto)
+}
+
 /// True if every database of the active region has been seen working since the outage began.
 pub(crate) fn is_application_failure(
     inputs: Inputs<'_>,

@@ -135,6 +135,10 @@ pub(super) fn repair(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>],
         let recent = inputs.ledger.runs.newest(None).take_while(move |run| now.mono_of(run.started) > since);
         recent.filter(|run| run.service == *service)
     };
+    // A move has started the process, and it has stopped before the move was over. Whoever has ordered or approved that
+    // move wants it to run here, so its start needs no second word.
+    let moved_at = inputs.ledger.roles.get(service).and_then(|roles| roles.moved_by.as_ref().and(roles.moved_at));
+    let completes_move = moved_at.is_some_and(|at| since <= now.mono_of(at));
     // A hold shows that the machines have restarted again, so an earlier start counts no longer.
     let lift = own_runs_after(since).find(|run| run.purpose == Purpose::LiftFence);
     let since = lift.map_or(since, |run| now.mono_of(run.started));
@@ -165,7 +169,7 @@ pub(super) fn repair(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>],
         };
         !process.is_active_only || directions.iter().all(is_clear)
     };
-    Some(Repair { part: StrayPart::Process, is_automatic: is_auto && stopped.iter().all(is_alone) })
+    Some(Repair { part: StrayPart::Process, is_automatic: (is_auto || completes_move) && stopped.iter().all(is_alone) })
 }
 
 /// True if the databases in the direction's `from` work, and its application is not meant to: a switchover stops it, or

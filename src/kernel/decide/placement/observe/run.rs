@@ -21,7 +21,6 @@ use crate::decide::replication::returned::has_returned_during;
 use crate::detect::detector::Detector;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
-use crate::model::response::service_roles::PendingRegion;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{
     self, AdjustmentKind, Applied, EffectKind, Gate, GuardStop, Health, MonoTime, Now, ProbeName, Purpose, StepEnd,
@@ -56,11 +55,11 @@ pub(super) fn observe_run(inputs: Inputs<'_>, now: Now, directions: &[Direction<
     } else if run.has_moved_roles {
         Run::AfterMove
     } else if run.is_reprotect() {
-        let is_ordered = |own: &Direction<'_>| {
-            own.active_run(inputs.ledger).and(own.pending(inputs.ledger)).is_some_and(PendingRegion::is_rejoin_ordered)
+        let outlasts_rto = |own: &Direction<'_>| {
+            own.active_run(inputs.ledger).is_some() && own.is_rejoin_due_in_any_case(inputs.ledger)
         };
         Run::Rejoin {
-            is_by_operator: run.is_reprotect_by_operator() || directions.iter().any(is_ordered),
+            outlasts_rto: run.is_reprotect_by_operator() || directions.iter().any(outlasts_rto),
             is_stopped: run.is_parked(),
         }
     } else if run.is_reinstatement() {
@@ -390,8 +389,10 @@ impl<'a> Watch<'a> {
             && inputs.times.since_start(&run.id, now.mono) >= Some(MIN_SWITCHOVER_TIME);
         let has_overrun = |step: StepIndex| {
             let (definition, state) = (&run.plan.steps[step], &run.steps[step].state);
-            // A provider finishes a promotion that it has accepted, and another would begin from nothing.
+            // A provider finishes a promotion that it has accepted, and another would begin from nothing. That does not
+            // hold for one that has fallen silent: it may be lost with its region.
             let is_promoting = run.has_outage()
+                && self.observed().target() != Database::Unknown
                 && run.promotions().any(|promotion| promotion == step)
                 && matches!(state, StepState::Applied(Applied::Accepted { .. }));
 

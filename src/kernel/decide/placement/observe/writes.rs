@@ -9,7 +9,7 @@ use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standing::is_move_disputed;
 use crate::decide::placement::service_state::{Data, Database, Region, Replication, Succession, Traffic, Writes};
 use crate::decide::regions::parts::scenario_of_run;
-use crate::decide::regions::stored::Direction;
+use crate::decide::regions::stored::{Direction, last_move};
 use crate::decide::replication::loss::{Comparison, compare_primaries};
 use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::{
@@ -129,8 +129,13 @@ impl Meter<'_> {
         };
         let last_write = self.observed.sources().map(last_write).max().unwrap_or(self.now.mono);
         // It may also lack what was written between the promotion and the end of the move.
+        // The unit's run knows that time also for a former primary, and for a member that has joined its unit late.
         let promoted_at = self.observed.sources().filter_map(|source| source.replica_at).min();
-        Amount::UpTo(last_write.since(promoted_at.into_iter().fold(self.now.mono_of(moved_at), Ord::min)))
+        let promotions = last_move(self.inputs, self.direction)
+            .into_iter()
+            .flat_map(|run| run.promotions().filter_map(|step| run.steps[step].changed));
+        let moved_at = self.now.mono_of(promotions.fold(moved_at, Ord::min));
+        Amount::UpTo(last_write.since(promoted_at.into_iter().fold(moved_at, Ord::min)))
     }
 
     /// Returns the writes of the other region that the active one lacks, and that nobody has given up.

@@ -134,6 +134,32 @@ pub(crate) fn collect_approval(
     Ok(Err(answer))
 }
 
+/// The approvals that a command had before its last approver typed it.
+pub(crate) struct EarlierApprovals(Option<OrderChange>);
+
+impl EarlierApprovals {
+    /// Call this before [`collect_approval`].
+    pub(crate) fn of(cx: &RunContext<'_>, change: &ChangeRequest<'_>, command: &OperatorCommand) -> Self {
+        let key = decision_key(cx.inputs(), command, change.plan);
+        let order = cx.journal.orders(cx.status).open.get(&key).cloned();
+        Self(order.map(|order| OrderChange::Approved { key, order }))
+    }
+
+    /// Opens the order again if the command has to be repeated. The command line does that for the last approver, who
+    /// would otherwise count as the first.
+    pub(crate) fn keep_if_refused(
+        self,
+        cx: &mut RunContext<'_>,
+        now: Now,
+        result: Result<(), Refusal>,
+    ) -> Result<(), Refusal> {
+        if let (Some(approved), Err(_)) = (self.0, &result) {
+            cx.journal.change_orders(cx.status, now, approved);
+        }
+        result
+    }
+}
+
 /// Returns the valid approvals that other people have given to the command's decision.
 fn approvals_of_others(
     cx: &RunContext<'_>,

@@ -16,7 +16,9 @@ use crate::decide::placement::service_state::{
     ACTIVE, Data, Database, MoveKind, MoveProgress, MoveStage, RegionId, Traffic,
 };
 use crate::decide::regions::stored::{Direction, active_directions, store_abandoned};
-use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change, with_smaller_loss};
+use crate::engine::commands::access::two_person_rule::{
+    EarlierApprovals, collect_approval, plan_change, with_smaller_loss,
+};
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, OperatorCommand, Refusal};
 use crate::journal::state::run::RunLedger;
@@ -78,13 +80,13 @@ pub(crate) fn reinstate(
     {
         return Ok(answer);
     }
+    let earlier = EarlierApprovals::of(cx, &change, command);
     let by = match collect_approval(cx, now, by, &change, command)? {
         Ok(approvers) => approvers.into_names(),
         Err(pending) => return Ok(pending),
     };
-    for replaced in lead.into_iter().chain(replaced) {
-        replace_run(cx, now, &replaced, &by, region)?;
-    }
+    let result = lead.into_iter().chain(replaced).try_for_each(|run| replace_run(cx, now, &run, &by, region));
+    earlier.keep_if_refused(cx, now, result)?;
     for member in members.iter().chain(recalls.iter().map(|(member, _)| member)) {
         if let Some(own) = cx.journal.ledger().active_run_of(member.service()).map(|run| run.id.clone()) {
             dismiss(cx, now, &own, superseded_by(&by, region));
