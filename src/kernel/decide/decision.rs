@@ -15,10 +15,10 @@ use crate::decide::guards::target::{StandbyApplication, lacks_only_application, 
 use crate::decide::outlook::predict_outlook;
 use crate::decide::placement::advice::{advise, cost_of, with_other_choices};
 use crate::decide::placement::observe::fault::{lossless_plan, unproven_benefit};
+use crate::decide::placement::observe::other_rejoin::awaits_rejoin_by_other;
 use crate::decide::placement::observe::servers::awaits_any_result;
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::service_state::{ACTIVE, Database, OutageStage, Replication, Router, Writes};
-use crate::decide::placement::work::is_rejoin_worth_waiting_for;
 use crate::decide::policy::{effective_mode, plan_duration};
 use crate::decide::regions::source::check_overwrite;
 use crate::decide::regions::stored::Direction;
@@ -389,7 +389,7 @@ fn needs_operator(
             !inputs.ledger.runs_of(id).any(|run| run.counts() && run.ended.is_some())
         }
         _ if awaits_any_result(inputs, now, &scenario.service) => false,
-        Hold::LagUnknown { .. } | Hold::LagAboveRpo { .. } if is_rejoined_in_time(inputs, now, scenario) => false,
+        Hold::LagUnknown { .. } | Hold::LagAboveRpo { .. } if awaits_rejoin_by_other(inputs, now, index) => false,
         // The page offers the choices of that service first.
         Hold::ServiceStuck { service, .. } if awaits_any_result(inputs, now, service) => false,
         _ => {
@@ -400,30 +400,6 @@ fn needs_operator(
             inputs.decider.state(index).met_since.is_none_or(|since| since + warm_up <= now.mono)
         }
     }
-}
-
-/// True while another service of the unit makes the target a standby, and the RTO has time for that. A page would ask for
-/// the same reprotect, or for a loss that is about to be avoidable.
-fn is_rejoined_in_time(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> bool {
-    Direction::named(inputs.settings, inputs, &scenario.name).is_some_and(|direction| {
-        let needs_run = |own: Direction<'_>| own.pending(inputs.ledger).is_some_and(|pending| pending.needs_run);
-        let rejoins = |other: Direction<'_>| match other.active_run(inputs.ledger) {
-            Some(run) => run.is_reprotect() && !run.is_failing(),
-            // This service's own reprotect follows as soon as its probe shows that.
-            None => {
-                !needs_run(other)
-                    && needs_run(direction)
-                    && inputs.decider.units().covers(other.service(), &scenario.service)
-            }
-        };
-        let can_wait = || {
-            let assessment = assess(inputs.settings, inputs, now, &scenario.service);
-            assessment.is_some_and(|own| {
-                is_rejoin_worth_waiting_for(&own.member) && own.member.outage.is_some_and(|outage| !outage.is_late)
-            })
-        };
-        direction.moving_along(inputs.settings, inputs).into_iter().any(rejoins) && can_wait()
-    })
 }
 
 /// Marks the decisions that the previous process recorded as notified. Their notices are in the outbox.

@@ -143,8 +143,8 @@ fn silent(scene: Scene<'_>) -> Option<String> {
     // Nobody knows what serves behind a record that leads to no region.
     scene.primary()?;
     let mut since = if own.had_database_at < now { own.served_at.max(own.had_database_at) } else { own.served_at };
-    // A region that the daemon does not reach looks lost already.
-    since = since.min(own.hidden_since.unwrap_or(since));
+    // A region that the daemon does not reach looks lost already, also if a name has arrived there since.
+    since = since.min(own.hidden_since.map_or(since, |at| at.min(scene.memory.last_event)));
     // The page about a return that was given up has named the change of the record that is still on its way.
     let newest = scene.runs().find(|run| run.service == scene.service.name);
     if newest.is_some_and(|run| run.purpose == Purpose::RestoreTraffic && run.abort.is_some() && run.has_routed()) {

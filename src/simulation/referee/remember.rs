@@ -1,5 +1,6 @@
 //! Updates the referee's memory: each second, and at each event, command and change.
 
+use super::TICK;
 use super::deeds::may_lose;
 use super::losses;
 use super::memory::{Memory, Promise, SecondDaemon};
@@ -81,6 +82,10 @@ fn service(memory: &mut Memory, world: &World<'_>, engine: &Engine, index: usize
     let (scene, now) = (Scene::new(world, engine, memory, index), world.now);
     let (here, is_served) = (scene.primary(), scene.is_served());
     let has_database = here.is_none_or(|here| scene.has_databases(here));
+    // A name may pass by a fenced copy on its way back. That ends no loss of the database, so no new one follows.
+    let is_fenced_copy = |server| !scene.is_shown_as_active(server) && !world.databases[server].takes_writes();
+    let is_still_lost =
+        scene.own.had_database_at + TICK < now && here.is_some_and(|here| scene.server_ids(here).any(is_fenced_copy));
     let is_hidden = here.is_some_and(|here| !scene.is_visible(here));
     let could_help = || {
         scene.has_hidden_fault() && scene.router_works()
@@ -117,7 +122,7 @@ fn service(memory: &mut Memory, world: &World<'_>, engine: &Engine, index: usize
         (is_hidden || (!is_served && own.hidden_since.is_some())).then(|| own.hidden_since.unwrap_or(now));
     for (holds, time) in [
         (is_served, &mut own.served_at),
-        (has_database, &mut own.had_database_at),
+        (has_database && !is_still_lost, &mut own.had_database_at),
         (has_reason, &mut own.had_reason_at),
         (has_one_primary, &mut own.had_one_primary_at),
     ] {

@@ -2,7 +2,7 @@
 
 use crate::decide::placement::service_state::{
     ACTIVE, Application, Clients, Data, Database, Fitness, Machines, MoveProgress, MoveStage, Region, RegionId, Router,
-    ServiceState, Succession, Traffic, UnitRegionId, Writes,
+    Run, ServiceState, Succession, Traffic, UnitRegionId, Writes,
 };
 use crate::decide::placement::situation::{Losses, Phase, ServiceId, Situation};
 
@@ -229,8 +229,7 @@ fn taken_down(situation: &Situation, working: &[bool], unit_region: UnitRegionId
         match member.region_at(unit_region).map(|region| member[region].fitness) {
             Some(Fitness::Ready) => false,
             Some(Fitness::Vetoed) => true,
-            // Just after a run of its own, its database has not been probed. Unknown is not down.
-            _ => working[id.0] || (member.outage.is_none() && member[ACTIVE].database == Database::Unknown),
+            _ => working[id.0] || is_about_to_work(member),
         }
     };
     let is_move = situation.members.iter().all(|member| member.region_at(unit_region) != Some(ACTIVE));
@@ -239,6 +238,18 @@ fn taken_down(situation: &Situation, working: &[bool], unit_region: UnitRegionId
         .filter(|elsewhere| is_move && *elsewhere != unit_region)
         .map(|_| TakenDown::ServiceElsewhere);
     situation.ids().filter(is_taken_down).map(TakenDown::Service).chain(elsewhere).collect()
+}
+
+/// True for a member that is not seen to work, and has something to lose all the same.
+///
+/// Just after a run of its own, its database has not been probed, and unknown is not down. And one that is on its way back
+/// to the active region will work there in a moment. A move would take that from it, and the next page would ask to undo
+/// the move.
+fn is_about_to_work(member: &ServiceState) -> bool {
+    let is_returning = matches!(member.run, Some(Run::Reinstate { is_overdue: false, .. }))
+        && matches!(member[ACTIVE].database, Database::Fenced | Database::Writable)
+        && member.outage.is_none_or(|outage| !outage.spares_databases);
+    is_returning || (member.outage.is_none() && member[ACTIVE].database == Database::Unknown)
 }
 
 /// Returns what the member's own parts say about a region.

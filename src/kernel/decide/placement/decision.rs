@@ -7,7 +7,8 @@ use crate::decide::placement::adoption::adopted_region;
 use crate::decide::placement::choices::{Choice, Choices, needs_router, own_choice};
 use crate::decide::placement::ending::{Ending, ending, ending_of_follower, may_replace};
 use crate::decide::placement::service_state::{
-    ACTIVE, Machines, Move, MoveKind, MoveProgress, MoveStage, RegionId, Router, ServiceState, UnitRegionId, Writes,
+    ACTIVE, Database, Machines, Move, MoveKind, MoveProgress, MoveStage, RegionId, Router, ServiceState, UnitRegionId,
+    Writes,
 };
 use crate::decide::placement::situation::{Phase, ServiceId, Situation, UnitMove};
 
@@ -161,7 +162,13 @@ fn review(situation: &Situation, choices: &Choices) -> Option<(ServiceId, Ending
         let has_own_database = member.databases.iter().any(|own| !lead.databases.contains(own));
         Some((other, ending_of_follower(member, member.current_move().filter(|_| has_own_database)?)?))
     };
-    let of_lead = own.or_else(|| for_others().map(Ending::BetterChoice));
+    // The lead waits for that member, and only a new move of the whole unit tries its fence again.
+    let has_fence_failed = |member: &ServiceState| {
+        member.current_move().is_some_and(|current| current.progress == MoveProgress::FenceFailed)
+    };
+    let is_routed = lead.current_move()?.stage == MoveStage::Routed;
+    let for_fence = || (!is_routed && situation.members.iter().any(has_fence_failed)).then_some(Ending::FenceFailed);
+    let of_lead = own.or_else(|| for_others().map(Ending::BetterChoice)).or_else(for_fence);
     of_lead.map(|ending| (id, ending)).or_else(|| situation.ids().find_map(of_follower))
 }
 
@@ -183,18 +190,28 @@ fn way_out_of_other(situation: &Situation, choices: &Choices, lead: ServiceId) -
     let current = if is_ordered { current } else { Move { kind: MoveKind::Failover, ..current } };
     let member = situation.member(id);
     let better = choices.of(situation, id).into_iter().filter(|other| may_replace(member, current, *other));
-    better.map(|other| member.unit_regions[other.region.0]).find(|unit_region| suits_all(situation, *unit_region))
+    let suits_all_with_hope = |unit_region: &UnitRegionId| {
+        situation.members.iter().all(|member| suits(member, *unit_region) || is_beyond_hope(member))
+    };
+    better.map(|other| member.unit_regions[other.region.0]).find(suits_all_with_hope)
+}
+
+/// True if a member has lost its databases in every region, and the time that its RTO leaves for their return is over.
+/// It then keeps no other member from going back (right.toml: "a member goes back without one that is lost everywhere").
+fn is_beyond_hope(member: &ServiceState) -> bool {
+    member.outage.is_some_and(|outage| outage.is_late) && member.all().all(|id| member[id].database == Database::Down)
 }
 
 /// True if every member could serve from this region, without a person.
 fn suits_all(situation: &Situation, unit_region: UnitRegionId) -> bool {
-    situation.members.iter().all(|member| {
-        let can_stay =
-            (member[ACTIVE].database.can_serve() || member.is_fenced_by_daemon()) && member.has_clients(ACTIVE);
-        member
-            .region_at(unit_region)
-            .is_some_and(|region| own_choice(member, region).is_affordable() && (region != ACTIVE || can_stay))
-    })
+    situation.members.iter().all(|member| suits(member, unit_region))
+}
+
+fn suits(member: &ServiceState, unit_region: UnitRegionId) -> bool {
+    let can_stay = (member[ACTIVE].database.can_serve() || member.is_fenced_by_daemon()) && member.has_clients(ACTIVE);
+    member
+        .region_at(unit_region)
+        .is_some_and(|region| own_choice(member, region).is_affordable() && (region != ACTIVE || can_stay))
 }
 
 fn is_written_to(situation: &Situation, unit_region: UnitRegionId) -> bool {

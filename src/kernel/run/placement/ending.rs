@@ -36,7 +36,7 @@ pub(super) fn end_run(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment
     }
     let Some(cause) = cause(assessment, run, ending) else { return };
     let id = run.id.clone();
-    if ending == Ending::TargetRestarted {
+    if ending == Ending::TargetRestarted || (ending == Ending::FenceFailed && run.may_have_promoted()) {
         end_keeping_target(cx, now, assessment, &id, cause);
     } else if ending == Ending::OnlyDatabasesArrived {
         end_in_target(cx, now, assessment, &id, cause);

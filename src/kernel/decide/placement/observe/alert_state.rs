@@ -7,7 +7,9 @@ use crate::decide::placement::conflict::Conflict;
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::circumstances::circumstances;
 use crate::decide::placement::observe::control::{can_adopt, unknown_epoch};
+use crate::decide::placement::observe::fault::next_try_at;
 use crate::decide::placement::observe::moved::found_elsewhere;
+use crate::decide::placement::observe::other_rejoin::awaits_rejoin_by_other;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::worsening::{new_faults, unobserved_parts};
 use crate::decide::placement::offers::{Serving, WayToStay, objection_to_retry, offered_choices, way_to_stay};
@@ -16,7 +18,7 @@ use crate::decide::placement::service_state::{
 };
 use crate::decide::placement::work::{RequiredWork, is_rejoin_way_out};
 use crate::decide::regions::stored::open_incident;
-use crate::model::{Now, PolicyDecision, Symptom, Truth};
+use crate::model::{Hold, Now, PolicyDecision, Symptom, Truth};
 
 /// Returns the conflict that people must hear of. There is none while the service is being adopted or set right.
 pub(crate) fn reportable_conflict(
@@ -63,7 +65,17 @@ pub(crate) fn observe_alert_state(
         && member
             .outage
             .is_some_and(|outage| outage.stage == OutageStage::Confirmed && outage.answer != Answer::Refused)
-        && incident.is_some_and(|(_, incident)| matches!(incident.policy_decision, Some(PolicyDecision::Hold(_))));
+        && incident.is_some_and(|(owner, incident)| match incident.policy_decision {
+            // These waits end by themselves.
+            Some(PolicyDecision::Hold(Hold::LagUnknown { .. } | Hold::LagAboveRpo { .. })) => {
+                !awaits_rejoin_by_other(inputs, now, owner.index)
+            }
+            Some(PolicyDecision::Hold(Hold::Confirming { .. })) => {
+                next_try_at(inputs, now, owner.index) <= Some(now.mono)
+            }
+            Some(PolicyDecision::Hold(_)) => true,
+            _ => false,
+        });
     let hindrance = match conflict {
         Some((Conflict::MoveIsStuck, _)) => Some(Hindrance::StuckMove),
         Some((conflict, region)) => Some(Hindrance::Conflict(conflict, assessment.name(region).clone())),

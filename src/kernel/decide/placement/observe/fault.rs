@@ -57,7 +57,7 @@ pub(crate) fn settled_at(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettin
 /// Returns the earliest time for a member's next move, if its last two were for its application, and the second was given up.
 ///
 /// Each such move interrupts the members that work. A third would probably fail like the others, so it is neither started
-/// nor asked for until an RTO has passed (right.toml: "a unit is not moved again and again"). An order is not held, nor
+/// nor asked for until half an RTO has passed (right.toml: "a unit is not moved again and again"). An order is not held, nor
 /// a failover after the loss of a database.
 pub(crate) fn next_try_at(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Option<MonoTime> {
     let direction = Direction::at(inputs.settings, index)?;
@@ -78,7 +78,7 @@ pub(crate) fn next_try_at(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) ->
         way.is_some_and(|way| [&way.pair.from, &way.pair.to].contains(&&direction.pair.to))
     };
     (was_in_vain(&last) && was_in_vain(&earlier) && (is_known(&last) || is_known(&earlier)))
-        .then(|| now.mono_of(ended) + rto)
+        .then(|| now.mono_of(ended) + rto / 2)
 }
 
 /// True if every database of the active region has been seen working since the outage began.

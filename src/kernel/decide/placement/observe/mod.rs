@@ -17,6 +17,7 @@ pub(crate) mod lost_primary;
 mod member;
 pub(crate) mod moved;
 mod names;
+pub(crate) mod other_rejoin;
 pub(crate) mod parts;
 pub(crate) mod progress;
 mod region;

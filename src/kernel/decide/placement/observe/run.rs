@@ -69,6 +69,7 @@ pub(super) fn observe_run(inputs: Inputs<'_>, now: Now, directions: &[Direction<
         let only_starts = run.plan.steps.iter().all(|step| step.terms.adjustment().is_some());
         let is_overdue = (run.is_own_reinstatement() || only_starts)
             && (inputs.times.since_start(&run.id, now.mono) > Some(allowed) || watch.awaits_only_failing_checks());
+        let is_overdue = is_overdue || watch.is_recall_of_no_use(directions);
         Run::Reinstate { is_overdue, has_routed: run.has_routed() }
     } else if watch.is_maintenance() {
         Run::Maintenance
@@ -256,6 +257,7 @@ impl<'a> Watch<'a> {
         let stops = || run.stops.iter().map(|(_, stop)| *stop);
         // An operator who has moved a healthy service is asked, not overruled.
         let is_operators_choice = matches!(run.purpose, Purpose::Manual { .. }) && run.incident.is_none();
+        let is_automatic = inputs.ledger.lead_of(run).unwrap_or(run).purpose == Purpose::Automatic;
         let is_overtaken = run.may_have_promoted() && stops().any(|stop| stop.reason == StopReason::StrandedWrites);
         if self.is_target_lost() || ((is_stopped || self.has_long_idle_route()) && is_unfit()) {
             MoveProgress::TargetLost
@@ -266,7 +268,7 @@ impl<'a> Watch<'a> {
             MoveProgress::SourceLost
         } else if is_overtaken && !is_operators_choice {
             MoveProgress::Overtaken
-        } else if is_stopped && run.purpose == Purpose::Automatic && stops().any(is_for_failed_fence) {
+        } else if is_stopped && is_automatic && stops().any(is_for_failed_fence) {
             MoveProgress::FenceFailed
         } else if run.paused.is_some() || self.open_steps().any(|step| self.is_for_person(step)) {
             MoveProgress::Halted
@@ -281,6 +283,18 @@ impl<'a> Watch<'a> {
         } else {
             MoveProgress::Advancing
         }
+    }
+
+    /// True if the run has sent the clients to an application that fails, and a standby could take them. The router goes on
+    /// without the run, which would only keep the next move from starting. The name of a database may be why it fails.
+    fn is_recall_of_no_use(self, directions: &[Direction<'_>]) -> bool {
+        let Self { inputs, now, direction, run } = self;
+        run.purpose == Purpose::RestoreTraffic
+            && run.has_routed()
+            && inputs.decider.parts().of(direction.service()).names.iter().all(|name| !name.is_of_database)
+            && self.observed().source() == Database::Writable
+            && self.observed().names().application(&direction.pair.from) == Health::Down
+            && directions.iter().any(|other| Observed::new(inputs, now, *other).target_follows())
     }
 
     /// True if the run has nothing to do but wait for health checks, and those have had their time.
