@@ -7,6 +7,8 @@ use crate::simulation::world::services::Service;
 use kernel::model::{HumanDuration, PlanName, ScenarioSettings, Settings, Work};
 use kernel::plan::{critical_path, detection_budget};
 
+/// The interval at which the referee judges.
+pub(in crate::simulation) const TICK: Duration = Duration::from_secs(1);
 /// What probes cannot resolve, of a lag and of a time.
 pub(super) const MARGIN: Duration = Duration::from_secs(3);
 /// The time to correlate an outage, to check a plan and to read a page.

@@ -22,6 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+pub(super) use self::limits::TICK;
 use self::memory::{Help, Memory};
 use self::scene::{Scene, is_move, is_stopped};
 use self::status_page::StatusPage;
@@ -37,8 +38,6 @@ use kernel::journal::state::run::RunLedger;
 use kernel::model::{JournalEntry, JournalRecord, MonoTime, Notice, Purpose, Requester, RunResult, ScenarioName};
 use kernel::{Answer, Engine, OperatorCommand, Refusal};
 
-/// The interval at which the referee judges.
-pub(super) const TICK: Duration = Duration::from_secs(1);
 /// The time without a run or a broken rule after which a history is steady.
 const STEADY_FOR: Duration = Duration::from_secs(10);
 

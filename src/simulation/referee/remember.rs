@@ -1,7 +1,7 @@
 //! Updates the referee's memory: each second, and at each event, command and change.
 
-use super::TICK;
 use super::deeds::may_lose;
+use super::limits::TICK;
 use super::losses;
 use super::memory::{Memory, Promise, SecondDaemon};
 use super::prediction::predicted_recovery;

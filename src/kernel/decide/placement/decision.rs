@@ -162,14 +162,22 @@ fn review(situation: &Situation, choices: &Choices) -> Option<(ServiceId, Ending
         let has_own_database = member.databases.iter().any(|own| !lead.databases.contains(own));
         Some((other, ending_of_follower(member, member.current_move().filter(|_| has_own_database)?)?))
     };
-    // The lead waits for that member, and only a new move of the whole unit tries its fence again.
+    let for_fence = || needs_new_fence(situation, lead).then_some(Ending::FenceFailed);
+    let of_lead = own.or_else(|| for_others().map(Ending::BetterChoice)).or_else(for_fence);
+    of_lead.map(|ending| (id, ending)).or_else(|| situation.ids().find_map(of_follower))
+}
+
+/// True if the lead waits for a member whose fence has failed. Only a new move of the whole unit tries that fence again.
+///
+/// That pages for every member, so it is done once, at the last moment that meets the RTO (right.toml: "the failed fence of
+/// a member").
+fn needs_new_fence(situation: &Situation, lead: &ServiceState) -> bool {
     let has_fence_failed = |member: &ServiceState| {
         member.current_move().is_some_and(|current| current.progress == MoveProgress::FenceFailed)
     };
-    let is_routed = lead.current_move()?.stage == MoveStage::Routed;
-    let for_fence = || (!is_routed && situation.members.iter().any(has_fence_failed)).then_some(Ending::FenceFailed);
-    let of_lead = own.or_else(|| for_others().map(Ending::BetterChoice)).or_else(for_fence);
-    of_lead.map(|ending| (id, ending)).or_else(|| situation.ids().find_map(of_follower))
+    lead.current_move().is_some_and(|current| current.stage != MoveStage::Routed && !lead[current.to].was_tried)
+        && lead.outage.is_some_and(|outage| outage.is_late)
+        && situation.members.iter().any(has_fence_failed)
 }
 
 /// Returns a region in which every member could serve, if the run of one that does not lead is in lasting trouble.
