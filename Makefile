@@ -28,7 +28,7 @@ build: ## The optimized binary: target/release/failoverd
 ROUND_TRIPS := two_way::pairs:: two_way::mysql::mariadb every_aws_action_completes
 AT_NIGHT := $(shell grep '^[a-z]' tests/it/at_night.txt)
 # The tests of declared services that play only a tenth without SIM_FULL. CI plays all histories that were once wrong,
-# one of each shape, and a share of the pairs of faults. The night plays everything.
+# one of each shape, and a share of the pairs of faults. The night plays more of each.
 HISTORIES := tests::random:: simulation::tests::pairs::
 CASES := $(HISTORIES) cases::pairs:: cases::every_command:: cases::formats:: one_way::seeds::
 
@@ -100,7 +100,7 @@ histories: ## Random histories of declared services on each shape: EACH=100, DRA
 	@SIM_HISTORIES=$(or $(EACH),100) SIM_DRAWN=$(or $(DRAWN),5000) SIM_FROM=$(or $(FROM),0) SIM_SHAPE=$(SHAPE) \
 	cargo test $(CARGO_FLAGS) --quiet --lib -- --nocapture random_histories_are_right_or_known
 
-pairs: ## Every pair of faults on each shape, for over an hour: of SHARE=1 shares the one that FROM=0 numbers, for SHAPE=cold/2 only
+pairs: ## Every pair of faults on each shape: of SHARE=1 shares the one that FROM=0 numbers, for SHAPE=cold/2 only
 	@SIM_PAIRS=$(or $(SHARE),1) SIM_FROM=$(or $(FROM),0) SIM_SHAPE=$(SHAPE) \
 	cargo test $(CARGO_FLAGS) --quiet --lib -- --nocapture pairs_of_faults_are_right_or_known
 
