@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use kernel::model::Aspect;
 
 use super::{check_finding, evaluate_readiness, evaluate_with_baseline, get_finding};
@@ -85,6 +85,7 @@ async fn mysql_replica_is_compared_with_its_primary() -> Result<()> {
 
         // MariaDB takes a certificate only at its start.
         if product == Product::Mysql84 {
+            let before = count_aborted_connects(&primary).await?;
             let authority = Certificates::create(primary.dir())?;
             let [ca, certificate, key] = authority.files("dr");
             let set =
@@ -93,15 +94,25 @@ async fn mysql_replica_is_compared_with_its_primary() -> Result<()> {
             let unlike = evaluate_readiness(&step, "", &clients).await?;
             let issuer = get_finding(&unlike, Aspect::Matches, "(certificate)")?;
             ensure!(issuer.measured["not proved"].contains("the issuer is CN=failoverd vantages"), "{issuer:?}");
-            let aborted = async || primary.sql("SHOW STATUS LIKE 'Aborted_connects'").await;
-            let before = aborted().await?;
+            // The server counts a handshake once it has noticed that the socket is closed, which may be after our result.
+            eventually(crate::actions::WAIT_TIMEOUT, "the server to count the handshake", async || {
+                ensure!(count_aborted_connects(&primary).await? == before + 1);
+                Ok(())
+            })
+            .await?;
             evaluate_readiness(&step, "", &clients).await?;
-            assert_eq!(aborted().await?, before, "a known certificate takes no handshake");
 
             // Its name ends like that of a setting that differs by nature.
             replica.sql("SET GLOBAL transaction_read_only = ON").await?;
             get_finding(&evaluate_readiness(&step, "", &clients).await?, Aspect::Matches, "(transaction_read_only)")?;
+            assert_eq!(count_aborted_connects(&primary).await?, before + 1, "a known certificate takes no handshake");
         }
     }
     Ok(())
+}
+
+async fn count_aborted_connects(server: &Mysql) -> Result<u64> {
+    let rows = server.sql("SHOW STATUS LIKE 'Aborted_connects'").await?;
+    let count: String = rows.first().and_then(|row| row.get("Value")).context("the server shows no such status")?;
+    Ok(count.parse()?)
 }
