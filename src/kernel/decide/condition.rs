@@ -4,7 +4,7 @@ use crate::decide::context::Inputs;
 use crate::decide::one_way::location::is_dormant_watcher;
 use crate::decide::one_way::new_side::evaluate_one_way;
 use crate::decide::placement::observe::local_failover::reporters;
-use crate::decide::placement::observe::parts::is_application_excused;
+use crate::decide::placement::observe::parts::{is_application_excused, is_fenced_by_unit};
 use crate::decide::regions::stored::{Direction, is_active};
 use crate::detect::voting::quorum_loss::Outage;
 use crate::journal::state::ledger::Ledger;
@@ -26,7 +26,8 @@ pub(crate) fn evaluate_direction(inputs: Inputs<'_>, now: Now, direction: Direct
         return no_outage;
     }
     let outage = inputs.monitor.outage(&direction.scenario.when, now.mono);
-    if outage.truth == Truth::True && is_application_excused(inputs, now, direction) { no_outage } else { outage }
+    let is_excused = || is_application_excused(inputs, now, direction) || is_fenced_by_unit(inputs, now, direction);
+    if outage.truth == Truth::True && is_excused() { no_outage } else { outage }
 }
 
 /// True for a scenario that watches a side or a region in which its service is not running.

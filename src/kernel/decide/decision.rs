@@ -31,6 +31,7 @@ use crate::model::{
     PolicyDecision, Purpose, ScenarioSettings, ServiceName,
 };
 use crate::notify::context::Emitter;
+use crate::notify::notices::failed_region;
 use crate::wording::advice::{Advice, NextStep, Suggestion};
 use crate::wording::{Headline, OutageFact};
 
@@ -220,7 +221,8 @@ fn warn_of_rpo(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, id: &
     let Some(limit) = remaining.map(|remaining| now.wall + remaining).filter(|limit| limit < until) else { return };
     if scenario.regions.is_some() && !cx.notifier.scenario(index).reasons.contains(reason.name()) {
         let advice = &advise(inputs, now, &scenario.service);
-        let subject = OutageFact::HeldPastRpo { reason, now: now.wall, from: limit, advice }.of(scenario);
+        let fact = OutageFact::HeldPastRpo { reason, now: now.wall, from: limit, advice };
+        let subject = headline(inputs, scenario, id, &fact);
         notify_once(cx, now, index, id, reason.name(), NoticeKind::Holding, subject);
     }
 }
@@ -319,7 +321,7 @@ pub(crate) fn announce(
                 let acts = effective_mode(cx.settings, cx.journal.ledger(), scenario) != Mode::AlertOnly;
                 let guard_cx = GuardContext { inputs: cx.inputs(), now, scenario, incident: None };
                 let advice = if acts { ways_out(guard_cx, id, reason) } else { Advice::default() };
-                let subject = OutageFact::Held { reason, advice: &advice }.of(scenario);
+                let subject = headline(cx.inputs(), scenario, id, &OutageFact::Held { reason, advice: &advice });
                 notify_once(cx, now, index, id, key, NoticeKind::Holding, subject);
                 if reason.pages() {
                     cx.notifier.scenario_mut(index).reasons.insert(Cow::Borrowed(reason.name()));
@@ -327,7 +329,7 @@ pub(crate) fn announce(
             }
         }
         PolicyDecision::Alert => {
-            let subject = OutageFact::WouldAct.of(scenario);
+            let subject = headline(cx.inputs(), scenario, id, &OutageFact::WouldAct);
             notify_once(cx, now, index, id, "alert", NoticeKind::WouldAct, subject);
         }
         PolicyDecision::AskApproval { until } => request_approval(cx, now, index, scenario, id, *until),
@@ -336,6 +338,11 @@ pub(crate) fn announce(
         }
     }
     None
+}
+
+/// Words a page about a decision. That of a declared service opens with what is down, and where.
+fn headline(inputs: Inputs<'_>, scenario: &ScenarioSettings, id: &IncidentId, fact: &OutageFact<'_>) -> Headline {
+    fact.of_outage(scenario.into(), failed_region(inputs.settings, inputs.ledger, &inputs.ledger.incidents[id]))
 }
 
 /// True if an outage has outlasted the abort of its move, and another move is open: because a standby is back, or

@@ -173,6 +173,11 @@ impl Units {
         both.is_some_and(|(own, other)| own.group == other.group && own.servers.is_disjoint(&other.servers))
     }
 
+    /// True for two services of one unit that have a server in common.
+    pub(crate) fn shares_database(&self, service: &ServiceName, other: &ServiceName) -> bool {
+        self.is_same_group(service, other) && !self.shares_only_traffic(service, other)
+    }
+
     /// Names what ties two services of one unit together.
     pub fn what_is_shared(&self, service: &ServiceName, other: &ServiceName) -> &'static str {
         if self.shares_only_traffic(service, other) { "traffic" } else { "database" }

@@ -1,7 +1,7 @@
 //! Ends a run and reports its result.
 
 use crate::decide::one_way::new_side::new_side_incident;
-use crate::decide::placement::advice::alternatives;
+use crate::decide::placement::advice::{alternatives, outage_of};
 use crate::decide::regions::stored::only_lost_standby;
 use crate::decide::sizes::differences::compare_after_run;
 use crate::journal::state::run::{RunLedger, StepState};
@@ -25,9 +25,14 @@ pub(crate) fn end_run(cx: &mut RunContext<'_>, now: Now, driver: &Driver, result
         record_results(cx, now, &driver.run, result);
     }
     // Once the run has ended, nothing is known about the databases until they are probed again.
-    let advice = match result {
-        RunResult::Aborted if !is_resize => alternatives(cx.inputs(), now, cx.journal.run(&driver.run)),
-        _ => Advice::default(),
+    let (advice, outage) = match result {
+        RunResult::Aborted if !is_resize => {
+            let (inputs, run) = (cx.inputs(), cx.journal.run(&driver.run));
+            // A planned move that has undone its fence shows it until the next probe, and is no outage.
+            let has_outage = inputs.ledger.open_incident(&run.scenario).is_some();
+            (alternatives(inputs, now, run), has_outage.then(|| outage_of(cx.settings, inputs, now, run)).flatten())
+        }
+        _ => (Advice::default(), None),
     };
     if !cx.commit(now, JournalEntry::RunEnded { run: driver.run.clone(), result }) || is_resize {
         return;
@@ -50,7 +55,13 @@ pub(crate) fn end_run(cx: &mut RunContext<'_>, now: Now, driver: &Driver, result
                 }
             }
         }
-        RunResult::Aborted => RunFact::Aborted { cause, remaining: &remaining, advice: &advice }.of(&run.id),
+        RunResult::Aborted => {
+            let subject = RunFact::Aborted { cause, remaining: &remaining, advice: &advice }.of(&run.id);
+            match outage {
+                Some((about, region)) => subject.of_outage(about, region),
+                None => subject,
+            }
+        }
     };
     let is_routine = result == RunResult::Done && (run.purpose.is_automatic_failback() || run.is_scheduled());
     // Somebody is watching a restore of rows, and may try several times.

@@ -206,6 +206,9 @@ impl OutageFact<'_> {
             Self::StillOpen { known } => known.to_owned(),
             Self::Replaced { reason } => format!("a new incident takes the place of this one: {reason}"),
             Self::Over => "the outage is over".to_owned(),
+            Self::Held { reason: reason @ Hold::AlreadyRun { .. }, advice } => {
+                format!("nothing more happens by itself, because {reason}{advice}")
+            }
             Self::Held { reason, advice } => format!("the failover is {}: {reason}{advice}", reason.label()),
             Self::HeldPastRpo { reason, now, from, advice } => format!(
                 "the failover waits, because {reason}. From {} it would lose more than the RPO, and need you{advice}",

@@ -32,12 +32,12 @@ use crate::detect::replication::known_gap::allowance_for_gap;
 use crate::event::Command;
 use crate::journal::state::run::RunLedger;
 use crate::model::time_format::{allowance_for, with_growth};
-use crate::model::{Hold, HumanDuration, Mode, Now, ServiceName};
+use crate::model::{Hold, HumanDuration, Mode, Now, RegionName, ServiceName, Settings};
 use crate::report::view::ChoiceView;
-use crate::wording::Headline;
 use crate::wording::advice::{Advice, Caveat, CommandLine, Cost, Goal, Offer, Remedy, Suggestion};
 use crate::wording::conflicts::{ConflictFact, ConflictReport};
 use crate::wording::stops::{ReasonToStay, Stop};
+use crate::wording::{About, Headline};
 
 /// The allowance for a loss that is unknown, and the margin for one that still grows.
 const OPEN_ALLOWANCE: Duration = Duration::from_hours(1);
@@ -134,14 +134,27 @@ pub(crate) fn alternatives(inputs: Inputs<'_>, now: Now, run: &RunLedger) -> Adv
 
 /// Lets the page about a run of a declared service open with its outage, if customers are down.
 pub(crate) fn with_outage(inputs: Inputs<'_>, now: Now, run: &RunLedger, subject: Headline) -> Headline {
-    let scenario =
-        inputs.decider.scenario(&run.scenario).filter(|own| own.declared_direction().is_some() && !run.is_drill());
-    let Some((scenario, assessment)) = scenario.zip(assess(inputs.settings, inputs, now, &run.service)) else {
-        return subject;
-    };
+    match outage_of(inputs.settings, inputs, now, run) {
+        Some((about, region)) => subject.of_outage(about, region),
+        None => subject,
+    }
+}
+
+/// Returns the declared service of a run and the region of its clients, if they are down. It borrows only `settings`.
+pub(crate) fn outage_of<'a>(
+    settings: &'a Settings,
+    inputs: Inputs<'_>,
+    now: Now,
+    run: &RunLedger,
+) -> Option<(About<'a>, &'a RegionName)> {
+    let scenario = Direction::named(settings, inputs, &run.scenario)?.scenario;
+    if scenario.declared_direction().is_none() || run.is_drill() {
+        return None;
+    }
+    let assessment = assess(settings, inputs, now, &run.service)?;
     let member = &assessment.member;
     let region = member.all().find(|id| member.has_clients(*id) && !member.serves(*id)).unwrap_or(ACTIVE);
-    if member.is_down() { subject.of_outage(scenario.into(), assessment.name(region)) } else { subject }
+    member.is_down().then(|| (scenario.into(), assessment.name(region)))
 }
 
 /// Returns the stop of a run with its alternatives. They come first if the move is no longer needed or cannot reach the

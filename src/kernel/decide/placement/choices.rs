@@ -280,17 +280,19 @@ fn obstacle(member: &ServiceState, id: RegionId) -> Option<Obstacle> {
 }
 
 /// True if the region is of use only once the traffic has moved. When the active database is gone there is nobody to
-/// cut off, so one standby is promoted while the router recovers.
+/// cut off, so one standby is made ready while the router recovers. A second one would only wait for the same router.
 pub(super) fn needs_router(member: &ServiceState, id: RegionId) -> bool {
     let could_still_serve = matches!(member[ACTIVE].database, Database::Writable | Database::Unspecified)
         || member.is_fenced_by_daemon()
         || member[ACTIVE].machines == Machines::Answer;
-    let is_other_promoted = member
-        .current_move()
-        .is_some_and(|current| current.to != id && member[current.to].database == Database::Writable);
+    let is_ready = |target: Region| match target.database {
+        Database::Absent => target.fitness == Fitness::Ready && target.application == Application::Up,
+        database => database == Database::Writable,
+    };
+    let is_other_ready = member.current_move().is_some_and(|current| current.to != id && is_ready(member[current.to]));
     member[id].traffic != Traffic::Unobserved
         && !member.has_clients(id)
-        && (id == ACTIVE || could_still_serve || is_other_promoted)
+        && (id == ACTIVE || could_still_serve || is_other_ready)
 }
 
 fn is_stuck(member: &ServiceState, id: RegionId) -> bool {

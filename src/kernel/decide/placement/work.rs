@@ -6,8 +6,8 @@ use crate::decide::placement::conflict::{Conflict, conflict, unrepaired};
 use crate::decide::placement::decision::{Relocation, ServiceDecision};
 use crate::decide::placement::ending::Ending;
 use crate::decide::placement::service_state::{
-    ACTIVE, Answer, Clients, Control, Data, Database, Fitness, Move, MoveKind, MoveProgress, MoveStage, OutageStage,
-    RegionId, Replication, Router, Run, ServiceState, StrayPart, Succession, Traffic, Writes,
+    ACTIVE, Answer, Application, Clients, Control, Data, Database, Fitness, Move, MoveKind, MoveProgress, MoveStage,
+    OutageStage, RegionId, Replication, Router, Run, ServiceState, StrayPart, Succession, Traffic, Writes,
 };
 
 /// What one service needs now, from the daemon and from people.
@@ -163,14 +163,20 @@ pub(crate) fn has_cheaper_remedy(member: &ServiceState, decision: &ServiceDecisi
 /// True if only the active region's health check fails, no failover is possible, and the clients are sent to regions
 /// that are down.
 fn is_better_than_nothing(member: &ServiceState, stay: Choice, choices: &[Choice]) -> bool {
-    let mut destinations = member.others().filter(|id| member[*id].traffic == Traffic::Here);
-    // A return that has begun is not given up for a choice that loses writes.
-    let is_returning = matches!(member.run, Some(Run::Reinstate { .. }));
-    let is_better = |choice: &Choice| if is_returning { choice.is_affordable() } else { choice.obstacle.is_none() };
+    let destinations = || member.others().filter(|id| member[*id].traffic == Traffic::Here);
+    // A return that has begun is not given up for a choice that loses writes. Nor does a name wait at a former primary
+    // until somebody accepts such a loss: when that server comes back it has clients, and nothing may fence it.
+    let is_rejoining = matches!(member.run, Some(Run::Rejoin { is_stopped: false, .. }));
+    let is_urgent = matches!(member.run, Some(Run::Reinstate { .. }))
+        || (!is_rejoining && destinations().any(|id| member[id].succession == Succession::Replaced));
+    // Its rejoin makes a region unfit for now, and is about to offer a move that loses nothing.
+    let is_about_to_help = |id: RegionId| member[id].is_half_rejoined && member[id].application == Application::Up;
+    let is_better = |choice: &Choice| if is_urgent { choice.is_affordable() } else { choice.obstacle.is_none() };
     (stay.obstacle, stay.loss) == (Some(Obstacle::Application), Writes::None)
         && member.is_traffic_astray()
-        && destinations.all(|id| !member[id].database.answers())
+        && destinations().all(|id| !member[id].database.answers())
         && !choices.iter().any(is_better)
+        && !(is_rejoining && member.others().any(is_about_to_help))
 }
 
 /// Returns the reason to end a run that would delay the remedy.

@@ -62,7 +62,7 @@ fn is_fuller_for_other_member(inputs: Inputs<'_>, direction: Direction<'_>) -> b
     let (units, service) = (inputs.decider.units(), direction.service());
     units.group_of(service).iter().any(|other| {
         inputs.ledger.roles.get(other).is_some_and(|roles| roles.fuller_copies.contains(&direction.pair.to))
-            && units.server_numbers(other).any(|server| units.server_numbers(service).any(|own| own == server))
+            && units.shares_database(service, other)
     })
 }
 

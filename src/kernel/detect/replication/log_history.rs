@@ -121,6 +121,16 @@ impl LogHistory {
         (self.marks.len() - earlier, self.last_write().map_or(Duration::ZERO, |at| at.since(since)))
     }
 
+    /// Returns the number of observations after `since` and up to `until` that found new writes.
+    pub(crate) fn writes_between(&self, since: MonoTime, until: MonoTime) -> usize {
+        self.writes_since(since).0.saturating_sub(self.writes_since(until).0)
+    }
+
+    /// Returns the time of the first observation of this log.
+    pub(crate) fn first_observed(&self) -> Option<MonoTime> {
+        self.marks.front().map(|mark| mark.first)
+    }
+
     /// Returns the time in which the log beyond `offset` was written, or `None` if nothing bounds it.
     ///
     /// Nobody saw when the log passed `offset`. That part takes as long as the clients usually need for so much, by

@@ -290,7 +290,11 @@ impl Monitor {
             Some(at) if is_observed => at,
             _ => writes.ended_at.unwrap_or(now),
         };
-        Some(diverged_at.map(|since| last_write.since(since)).ok_or_else(unknown))
+        // A primary that is only out of reach goes on feeding its other standbys. What it takes after our own promotion,
+        // which leaves a higher epoch, is stranded whatever is chosen.
+        let is_ours = target.epoch() > source.epoch();
+        let fed_to_others = |since| if is_ours { Duration::ZERO } else { unseen::loss(self, pair, since, now) };
+        Some(diverged_at.map(|since| last_write.since(since).max(fed_to_others(since))).ok_or_else(unknown))
     }
 
     /// True if the standby has every write that the primary had acknowledged at `since`.

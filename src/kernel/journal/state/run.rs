@@ -99,6 +99,9 @@ pub struct RunLedger {
     /// The changes of the traffic that the router has refused, each with the number of such attempts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) refused_routes: Vec<(StepIndex, u32)>,
+    /// The changes of the traffic that the router has accepted. A stop or a retry of the step takes none of them back.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) accepted_routes: Vec<StepIndex>,
     /// False only while the snapshot of an earlier release is being read.
     #[serde(default)]
     pub(crate) has_working_fields: bool,
@@ -244,6 +247,7 @@ impl RunLedger {
             rechecks: Vec::new(),
             newer_epochs: Vec::new(),
             refused_routes: Vec::new(),
+            accepted_routes: Vec::new(),
             has_working_fields: true,
             was_stranded: false,
             accepted: Vec::new(),
@@ -570,12 +574,10 @@ impl RunLedger {
         };
         step.state = next;
         step.changed = Some(at);
-        if let JournalEntry::StepApplied { outcome: Applied::Refused { .. }, .. } = entry
+        if let JournalEntry::StepApplied { outcome, .. } = entry
             && crate::plan::moves::effect(&self.plan.steps[index]) == Some(EffectKind::Route)
         {
-            let refusals = self.route_refusals(index) + 1;
-            self.refused_routes.retain(|(step, _)| *step != index);
-            self.refused_routes.push((index, refusals));
+            self.note_answer_of_router(index, outcome);
         }
         if let JournalEntry::StepUnparked { accepted: true, .. } = entry {
             self.accepted.extend(self.guard_stop(index));
@@ -594,5 +596,17 @@ impl RunLedger {
             self.was_stranded |= stop.reason == StopReason::StrandedWrites;
         }
         Ok(())
+    }
+
+    fn note_answer_of_router(&mut self, index: StepIndex, outcome: &Applied) {
+        match outcome {
+            Applied::Refused { .. } => {
+                let refusals = self.route_refusals(index) + 1;
+                self.refused_routes.retain(|(step, _)| *step != index);
+                self.refused_routes.push((index, refusals));
+            }
+            Applied::Accepted { .. } if !self.accepted_routes.contains(&index) => self.accepted_routes.push(index),
+            Applied::Accepted { .. } | Applied::Unknown { .. } => {}
+        }
     }
 }

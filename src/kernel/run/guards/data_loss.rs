@@ -97,7 +97,27 @@ impl RunGuards<'_> {
             Some(Role::Primary) if has_promoted => self.after_promotion(sides),
             _ => self.before_promotion(sides, context),
         });
-        objections.chain(self.loss_of_members(context)).find(|objection| !self.is_overruled(objection.stop.reason))
+        let objection = objections
+            .chain(self.loss_of_members(context))
+            .find(|objection| !self.is_overruled(objection.stop.reason))?;
+        (objection.stop.reason != StopReason::StrandedWrites || !self.have_databases_left()).then_some(objection)
+    }
+
+    /// True if another member that uses all of this service's databases has sent its clients to the target.
+    ///
+    /// The old side's writes are stranded then, whatever this run does. If it stopped, its clients would go on writing there
+    /// (right.toml: "a member follows the one that has its databases").
+    fn have_databases_left(&self) -> bool {
+        let Self { inputs, run, .. } = *self;
+        let direction = Direction::named(inputs.settings, inputs, &run.scenario);
+        let Some(direction) = direction.filter(|_| inputs.ledger.lead_of(run).is_some()) else { return false };
+        let has_sent_clients = |other: Direction<'_>| {
+            let roles = inputs.ledger.roles.get(other.service()).filter(|roles| roles.moved_by.is_some());
+            roles.is_some_and(|roles| roles.active == direction.pair.to && roles.moved_at > Some(run.started))
+                || other.active_move(inputs.ledger).is_some_and(|own| own.abort.is_none() && own.has_routed())
+        };
+        let mut others = direction.sharing(inputs.settings, inputs);
+        others.any(|other| inputs.decider.units().covers(other.service(), &run.service) && has_sent_clients(other))
     }
 
     /// A lead moves the traffic for the whole unit, so the databases that only other members use count too.

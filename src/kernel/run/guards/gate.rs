@@ -11,7 +11,7 @@ use crate::event::EngineEffect;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
-use crate::model::{Gate, Importance, JournalEntry, NoticeKind, Now, ProbeName, StopReason};
+use crate::model::{Gate, GuardStop, Importance, JournalEntry, NoticeKind, Now, ProbeName, StopReason};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 use crate::run::guards::evaluate::{CheckContext, Objection, RunGuards};
@@ -192,6 +192,9 @@ fn stop_run(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepI
     let choices = with_alternatives(cx.inputs(), now, cx.journal.run(&run), &reason);
     let subject = RunFact::Stopped { step: &step_title(cx.journal.run(&run), index), stop: &choices }.of(&run);
     let subject = with_outage(cx.inputs(), now, cx.journal.run(&run), subject);
+    // A guard stops the promotions of all databases at once, and one answer is enough for them.
+    let is_same = |(_, other): &(StepIndex, GuardStop)| (other.gate, other.reason) == (stop.gate, stop.reason);
+    let importance = if cx.journal.run(&run).stops.iter().any(is_same) { Importance::Info } else { Importance::Page };
     if cx.commit(
         now,
         JournalEntry::StepParked {
@@ -203,6 +206,6 @@ fn stop_run(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepI
             newer_epoch: None,
         },
     ) {
-        cx.notify_run(now, NoticeKind::RunParked, Importance::Page, &run, subject);
+        cx.notify_run(now, NoticeKind::RunParked, importance, &run, subject);
     }
 }

@@ -20,7 +20,7 @@ fn mode_hides_no_other_obstacle() {
 fn scorecard_names_the_switchover_that_auto_would_make() {
     let mut case = watching(Setup::default());
     case.break_health(A);
-    case.expect(30, |case| case.pages("it would act now") == 1);
+    case.expect(30, |case| case.pages("shop is down in a: alert-only, it would act now") == 1);
     let row = kernel::report::scorecard::scorecard(case.engine().ledger(), &Default::default()).rows.remove(0);
     assert_eq!((row.plan, row.loss), (Some("shop-switchover-a-to-b".into()), Some(HumanDuration::ZERO)));
 }

@@ -134,7 +134,7 @@ fn first_command_for_a_failed_application_beside_a_stale_copy_loses_nothing() {
     case.database(SHOP, B, "is promoted");
     case.run_for(40);
     case.break_health(A);
-    case.expect(20, |case| case.pages("the failover is blocked") > 0);
+    case.expect(20, |case| case.pages("shop is down in a: the failover is blocked") > 0);
     case.obey_page();
     case.expect(60, |case| case.serves(SHOP, B));
     assert_eq!(case.missing_writes(SHOP), 0);

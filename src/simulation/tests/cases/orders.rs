@@ -1,7 +1,7 @@
 //! Commands that wait for another approver or for their turn.
 
 use super::*;
-use kernel::OrderedMove;
+use kernel::{OrderedMove, Refusal};
 
 fn guarded(setup: Setup) -> Case {
     let mut case = Case::new(Setup { mode: Mode::Approve, approvals: 2, ..setup });
@@ -54,6 +54,23 @@ fn printed_command_is_accepted_after_a_restart() {
         case.command_by("bob", case.commands_in(&answer.text).remove(0)).expect("accepted");
         case.expect(30, |case| case.serves(SHOP, B));
     }
+}
+
+#[test]
+fn first_approval_outlasts_a_call_in_flight() {
+    let mut case = guarded(Setup { regions: 3, ..Setup::default() });
+    case.step("promote", "takes 5s");
+    case.lose(A);
+    case.expect(20, |case| case.pages("answer by") == 1);
+    assert!(!starts(&mut case, "ann", failover("shop@b")));
+    assert!(starts(&mut case, "bob", failover("shop@b")));
+    case.expect(20, |case| case.ledger().runs.values().any(|run| run.may_have_promoted()));
+
+    assert!(!starts(&mut case, "ann", failover("shop@c")));
+    let refusal = case.command_by("bob", failover("shop@c")).expect_err("the promotion is under way");
+    assert_eq!(refusal.code, Refusal::CALL_IN_FLIGHT);
+    case.run_for(8);
+    assert!(starts(&mut case, "bob", failover("shop@c")), "{}", case.trace());
 }
 
 #[test]

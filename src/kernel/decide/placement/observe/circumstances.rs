@@ -8,7 +8,7 @@ use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::serving::serving;
 use crate::decide::placement::offers::Circumstances;
 use crate::decide::placement::service_state::{ACTIVE, Data, Database, RegionId, Replication};
-use crate::decide::regions::source::check_source;
+use crate::decide::regions::source::{check_overwrite, check_source};
 use crate::model::{EffectKind, Now, Step};
 use crate::plan::moves::effect;
 
@@ -28,8 +28,8 @@ fn can_rejoin(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, id: Reg
     let (region, direction) = (assessment.member[id], assessment.direction(id));
     let is_unit_split =
         region.database.takes_writes() || region.data == Data::AheadOfActive || region.replication == Replication::None;
-    // Only `--discard` overwrites data with an empty database, and that is offered for a copy that is known to be ahead.
-    let is_refused = region.data != Data::AheadOfActive && Observed::new(inputs, now, direction).is_source_emptied();
+    // `--discard` is offered only for a copy that this service knows to be ahead.
+    let is_refused = check_overwrite(inputs, now, direction, region.data == Data::AheadOfActive).is_err();
     is_unit_split
         && !is_refused
         && region.database.answers()

@@ -22,8 +22,8 @@ use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::{ScenarioIndex, StepIndex};
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{
-    Applied, Arguments, EffectKind, Health, MonoTime, Now, Plan, Purpose, Requester, Role, ScenarioSettings, Truth,
-    Verdict,
+    Applied, Arguments, EffectKind, Health, MonoTime, Now, Plan, Purpose, Requester, Role, ScenarioSettings, StepEnd,
+    Truth, Verdict,
 };
 use crate::plan::application::{application_probes, grow_beside_promotion};
 use crate::wording::placement::UnprovenBenefit;
@@ -54,31 +54,39 @@ pub(crate) fn settled_at(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettin
     Some(last_run_end(inputs, now, &scenario.service)? + scenario.confirm_for.get().max(MIN_SETTLING_TIME))
 }
 
-/// Returns the earliest time for a member's next move, if its last two were for its application, and the second was given up.
+/// Returns the earliest time for the next move away from a failed application, if the last two were in vain.
 ///
-/// Each such move interrupts the members that work. A third would probably fail like the others, so it is neither started
-/// nor asked for until half an RTO has passed (right.toml: "a unit is not moved again and again"). An order is not held, nor
-/// a failover after the loss of a database.
+/// A switchover interrupts the members that work, and a move whose fence fails interrupts the databases that it did fence.
+/// A third would probably fail like the others, so it is neither started nor asked for until half an RTO has passed
+/// (right.toml: "again and again"). An order is not held, nor a failover after the loss of a database.
 pub(crate) fn next_try_at(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Option<MonoTime> {
     let direction = Direction::at(inputs.settings, index)?;
     let (service, rto) = (direction.service(), direction.scenario.rto.get());
     let incident = inputs.ledger.open_incident(&direction.scenario.name)?;
-    if inputs.decider.units().group_of(service).is_empty() || !is_application_failure(inputs, now, direction, incident)
-    {
+    if !is_application_failure(inputs, now, direction, incident) {
         return None;
     }
+    // Any wait is over by then, and the runs of all services need not be read.
+    last_run_end(inputs, now, service).filter(|at| now.mono < *at + rto / 2)?;
     let recent = inputs.ledger.runs.newest(None).take_while(|run| now.wall.since(run.started) < rto.saturating_mul(3));
     let mut moves = recent.filter(|run| run.service == *service && !run.is_reprotect() && !run.is_reinstatement());
     let (last, earlier) = (moves.next()?, moves.next()?);
     let (_, ended) = last.ended.filter(|_| last.is_superseded())?;
-    let was_in_vain = |run: &RunLedger| run.is_outage_switchover() && run.has_begun_move();
+    let has_interrupted_unit = |run: &RunLedger| {
+        run.is_outage_switchover() && run.has_begun_move() && !inputs.decider.units().group_of(service).is_empty()
+    };
+    let has_failed_fence = |run: &RunLedger| {
+        let has_failed = |fence: StepIndex| matches!(run.steps[fence].state, StepState::Ended(StepEnd::Failed { .. }));
+        run.incident.as_ref() == Some(&incident.id) && run.steps_with(EffectKind::Fence).any(has_failed)
+    };
+    let were_in_vain = (has_interrupted_unit(&last) && has_interrupted_unit(&earlier))
+        || (has_failed_fence(&last) && (has_failed_fence(&earlier) || earlier.is_given_up_switchover()));
     // A region that has not had its try is no repetition.
     let is_known = |run: &RunLedger| {
         let way = Direction::named(inputs.settings, inputs, &run.scenario);
         way.is_some_and(|way| [&way.pair.from, &way.pair.to].contains(&&direction.pair.to))
     };
-    (was_in_vain(&last) && was_in_vain(&earlier) && (is_known(&last) || is_known(&earlier)))
-        .then(|| now.mono_of(ended) + rto / 2)
+    (were_in_vain && (is_known(&last) || is_known(&earlier))).then(|| now.mono_of(ended) + rto / 2)
 }
 
 /// True if every database of the active region has been seen working since the outage began.

@@ -3,6 +3,7 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::service_state::Database;
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::detect::detector::Detector;
 use crate::model::{Health, MonoTime, Now, ProbeName, ScenarioSettings};
@@ -38,15 +39,17 @@ pub(crate) fn fails_for_lost_primary(
 /// True if the check of another standby has passed after this time. It lacks the same primary, so the check does not
 /// need that, and a standby that fails has a fault of its own.
 ///
-/// A region with a primary of its own, as after a test, is no evidence: its application has what the others lack. Nor is
-/// one that has yet to rejoin evidence against a true standby, since its database does not follow the lost primary.
+/// A region with a primary of its own, as after a test, is no evidence, even if a restart has left that read-only: its
+/// application has what the others lack. Nor is one that has yet to rejoin evidence against a true standby, since its
+/// database does not follow the lost primary.
 fn does_other_standby_pass(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, after: MonoTime) -> bool {
     let directions = active_directions(inputs.settings, inputs, &scenario.service);
     let is_own = |direction: &&Direction<'_>| direction.scenario.name == scenario.name;
     let follows = |direction: &Direction<'_>| direction.pending(inputs.ledger).is_none();
     let is_true_standby = directions.iter().find(is_own).is_some_and(follows);
     let others = directions.iter().filter(|other| !is_own(other) && (follows(other) || !is_true_standby));
-    let others = others.filter(|other| !Observed::new(inputs, now, **other).target().takes_writes());
+    let has_own_primary = |database: Database| database.takes_writes() || database == Database::Fenced;
+    let others = others.filter(|other| !has_own_primary(Observed::new(inputs, now, **other).target()));
     let probes = others.flat_map(|other| application_probes(inputs.settings, other.scenario));
     let mut detectors = probes.filter_map(|probe| inputs.monitor.detector(probe));
     detectors.any(|other| other.health() == Some(Health::Up) && other.last_up > Some(after))

@@ -185,6 +185,19 @@ pub(crate) fn is_application_excused(inputs: Inputs<'_>, now: Now, direction: Di
         && (observed.source().can_serve() || (observed.source() == Database::Unknown && !observed.is_source_lost()))
 }
 
+/// True if another member of a planned switchover has fenced a database of this service, whose own run has yet to get that
+/// far. A health check that writes fails from then on. To take that for an outage would abort a healthy move.
+pub(crate) fn is_fenced_by_unit(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    let (ledger, units, service) = (inputs.ledger, inputs.decider.units(), direction.service());
+    let has_fenced = |other: &ServiceName| {
+        let run = ledger.active_run_of(other).filter(|run| run.is_planned_switchover() && run.abort.is_none());
+        run.is_some_and(RunLedger::has_begun_move) && units.shares_database(service, other)
+    };
+    ledger.active_run_of(service).is_some_and(|run| run.is_planned_switchover() && !run.has_moved_roles)
+        && Observed::new(inputs, now, direction).source() == Database::Fenced
+        && units.group_of(service).iter().any(has_fenced)
+}
+
 /// True if the application in the direction's `to` should work, and the loss of the active database does not explain
 /// that it fails.
 pub(super) fn has_standby_application_failed(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {

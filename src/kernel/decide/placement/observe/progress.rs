@@ -9,7 +9,7 @@ use crate::decide::placement::service_state::Traffic;
 use crate::decide::regions::stored::Direction;
 use crate::journal::state::run::RunLedger;
 use crate::model::response::service_roles::PendingReason;
-use crate::model::{Now, Role, ServiceName, ServiceRoles};
+use crate::model::{Now, Role, ServiceName, ServiceRoles, WallTime};
 
 /// Returns `None` if the service of this active direction shares nothing.
 pub(crate) fn unit_key(inputs: Inputs<'_>, direction: Direction<'_>) -> Option<UnitKey> {
@@ -34,12 +34,7 @@ pub(crate) fn arrived_member<'a>(inputs: Inputs<'a>, now: Now, direction: Direct
         return None;
     }
     let moved_at = roles.get(service).and_then(|own| own.moved_at);
-    let has_arrived = |other: &&ServiceName| {
-        roles.get(*other).is_some_and(|roles| roles.active == direction.pair.to && roles.moved_by.is_some())
-    };
     let progress = progress(inputs, now, direction);
-    let arrived =
-        progress.arrived.get_or_init(|| units.group_of(service).iter().filter(has_arrived).cloned().collect());
     let has_promoted_own = || {
         let observed = Observed::new(inputs, now, direction);
         // A database that was lost before the daemon restarted has reported no role, so the journal must say.
@@ -53,7 +48,7 @@ pub(crate) fn arrived_member<'a>(inputs: Inputs<'a>, now: Now, direction: Direct
         Observed::new(inputs, now, direction).traffic(&direction.pair.to) == Traffic::Here
             && has_last_run_promoted(inputs, direction)
     };
-    arrived
+    arrived(inputs, &progress, direction)
         .iter()
         .filter(|other| {
             units.covers(other, service)
@@ -61,6 +56,33 @@ pub(crate) fn arrived_member<'a>(inputs: Inputs<'a>, now: Now, direction: Direct
         })
         .filter_map(|other| roles.get(other))
         .find(|roles| roles.moved_at > moved_at)
+}
+
+/// Returns the members that a run has moved to the direction's `to`.
+fn arrived<'p>(inputs: Inputs<'_>, progress: &'p Progress, direction: Direction<'_>) -> &'p [ServiceName] {
+    let has_arrived = |other: &&ServiceName| {
+        inputs
+            .ledger
+            .roles
+            .get(*other)
+            .is_some_and(|roles| roles.active == direction.pair.to && roles.moved_by.is_some())
+    };
+    let members = inputs.decider.units().group_of(direction.service());
+    progress.arrived.get_or_init(|| members.iter().filter(has_arrived).cloned().collect())
+}
+
+/// Returns the start of the first move that has taken a member with one of this service's databases to the direction's
+/// `to`, after this service's own last move.
+pub(super) fn unit_left_at(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<WallTime> {
+    let (units, ledger, service) = (inputs.decider.units(), inputs.ledger, direction.service());
+    if units.group_of(service).is_empty() {
+        return None;
+    }
+    let moved_at = ledger.roles.get(service).and_then(|own| own.moved_at);
+    let progress = progress(inputs, now, direction);
+    let sharing = arrived(inputs, &progress, direction).iter().filter(|other| units.shares_database(other, service));
+    let later = sharing.filter_map(|other| ledger.roles.get(other)).filter(|roles| roles.moved_at > moved_at);
+    later.filter_map(|roles| Some(ledger.runs.get(roles.moved_by.as_ref()?)?.started)).min()
 }
 
 fn has_last_run_promoted(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {

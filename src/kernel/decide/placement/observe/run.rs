@@ -216,11 +216,16 @@ impl<'a> Watch<'a> {
 
     /// True if the router has accepted the run's change, and nothing shows that the clients have stayed.
     ///
-    /// A step that stops because the router has fallen silent since has not taken its change back. To lift the old side's
-    /// fence then could give the service two primaries with clients.
+    /// A step that stops because the router has fallen silent since has not taken its change back, nor has one that is
+    /// retried then. To leave the old side unfenced could give the service two primaries with clients.
     fn is_routed(self) -> bool {
         let run = self.run;
-        let is_unverified = |route: StepIndex| run.rechecks.contains(&(route, model::Phase::Verify));
+        let is_unverified = |route: StepIndex| {
+            run.rechecks.contains(&(route, model::Phase::Verify))
+                || (run.accepted_routes.contains(&route)
+                    && !run.steps[route].is_finished()
+                    && run.may_have_changed(route))
+        };
         if run.has_routed() {
             !self.is_route_unapplied()
         } else {

@@ -194,7 +194,7 @@ fn has_clients_again(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> 
     !is_returning(direction)
         && (has_clients(direction)
             || is_target_used_instead(inputs, now, direction)
-            || sent_back.iter().any(|other| inputs.decider.units().covers(direction.service(), other)))
+            || sent_back.iter().any(|other| inputs.decider.units().shares_database(direction.service(), other)))
 }
 
 /// True if a standby has gone down or restarted as a primary. One that turns into a primary while it is up was promoted

@@ -4,7 +4,7 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::placement::amount::Amount;
-use crate::decide::placement::observe::progress::progress;
+use crate::decide::placement::observe::progress::{progress, unit_left_at};
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standing::is_move_disputed;
 use crate::decide::placement::service_state::{Data, Database, Region, Replication, Succession, Traffic, Writes};
@@ -147,7 +147,9 @@ impl Meter<'_> {
             Data::Service | Data::Tested => {}
         }
         let per_database = self.observed.pairs().map(|(source, target)| match run {
-            Some(run) if run.may_have_promoted() => self.written_to_target(run, source, target),
+            Some(run) if run.may_have_promoted() => {
+                self.written_before_move(run, source, target).max(self.written_to_target(run, source, target))
+            }
             _ if region.succession != Succession::Current => self.written_to_former_primary(target),
             _ => match target.role() {
                 Some(Role::Primary) => self.written_after_promotion_by_hand(source, target),
@@ -163,7 +165,39 @@ impl Meter<'_> {
                 None => Amount::None,
             },
         });
-        per_database.max().unwrap_or(Amount::None)
+        per_database.fold(self.written_by_arrived_members(), Ord::max)
+    }
+
+    /// Returns what the other members have written to a shared database since they moved there without this service.
+    ///
+    /// This service's journal may call that server a former primary whose writes were given up. To stay would then seem
+    /// to lose nothing, and would take the database from the others (right.toml: "a member that is left behind").
+    fn written_by_arrived_members(&self) -> Amount {
+        let Some(since) = unit_left_at(self.inputs, self.now, self.direction) else { return Amount::None };
+        let written = |target: &Detector| match target.log_history.writes_since(self.now.mono_of(since)) {
+            (STEADY_WRITES.., span) => Amount::UpTo(span),
+            _ => Amount::None,
+        };
+        self.observed.targets().map(written).max().unwrap_or(Amount::None)
+    }
+
+    /// Returns what clients had written to the target of a move that found it a primary already. If the move is given up,
+    /// those writes are lost as well.
+    fn written_before_move(&self, run: &RunLedger, source: &Detector, target: &Detector) -> Amount {
+        let started = self.now.mono_of(run.started);
+        if self.region.succession != Succession::Current {
+            let served_since = self.direction.pending(self.inputs.ledger).and_then(|pending| pending.served_since);
+            let had_clients = served_since.is_some_and(|since| since < run.started);
+            return if had_clients { self.written_to_former_primary(target) } else { Amount::None };
+        }
+        let Some(promoted_by) = target.log_history.first_observed().max(target.replica_at) else { return Amount::None };
+        let had_writers = |server: &Detector| server.log_history.writes_between(promoted_by, started) >= STEADY_WRITES;
+        // While the old primary went on too, the writers of this one may have been a test.
+        if had_writers(target) && !had_writers(source) {
+            self.written_after_promotion_by_hand(source, target)
+        } else {
+            Amount::None
+        }
     }
 
     /// True if clients may be in the other region. Those who find the primary themselves stay where they can write.
