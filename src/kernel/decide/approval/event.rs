@@ -9,11 +9,14 @@ use crate::decide::approval::forecast::forecast;
 use crate::decide::approval::impact::impact;
 use crate::decide::context::Inputs;
 use crate::decide::deadline::time_shown;
+use crate::decide::guards::choice::objection_hold;
 use crate::decide::guards::limits::restraint;
 use crate::decide::guards::target::data_loss_hold;
 use crate::decide::maintenance::blocking_window;
+use crate::decide::placement::observe::assess;
 use crate::decide::placement::observe::fault::unproven_benefit;
 use crate::decide::policy::effective_mode;
+use crate::decide::regions::stored::Direction;
 use crate::journal::lookup::Group;
 use crate::journal::queries::{event_incidents, has_approval_request, is_explained};
 use crate::journal::state::incident::Incident;
@@ -87,7 +90,7 @@ pub(crate) fn candidate<'a>(inputs: Inputs<'a>, now: Now, incident: &'a Incident
     {
         return None;
     }
-    let loss = unaccepted_loss(inputs, now, scenario, None);
+    let loss = unaccepted_loss(inputs, now, scenario, incident, None);
     let is_asked = mode == Mode::Approve
         || decider.state(index).lacks_quorum
         || has_approval_request(settings, ledger, incident)
@@ -95,7 +98,7 @@ pub(crate) fn candidate<'a>(inputs: Inputs<'a>, now: Now, incident: &'a Incident
     let is_approved = || {
         current_authorization(inputs, now, scenario, incident).is_some_and(|authorization| {
             let allowed = authorization.allow_data_loss.map(|allowed| (allowed, authorization.loss_shown));
-            unaccepted_loss(inputs, now, scenario, allowed) == RequestedLoss::Within
+            unaccepted_loss(inputs, now, scenario, incident, allowed) == RequestedLoss::Within
         })
     };
     let state = match &incident.answered {
@@ -111,9 +114,21 @@ fn unaccepted_loss(
     inputs: Inputs<'_>,
     now: Now,
     scenario: &ScenarioSettings,
+    incident: &Incident,
     allowed: Option<(HumanDuration, LossShown)>,
 ) -> RequestedLoss {
-    match data_loss_hold(inputs.monitor, scenario, now.mono, allowed) {
+    // The loss may be in another member's database, or in a third region. That takes the whole situation to find, so it is
+    // read only for a failover that a loss has held.
+    let is_held = matches!(
+        incident.policy_decision,
+        Some(PolicyDecision::Hold(Hold::LagAboveRpo { .. } | Hold::LagUnknown { .. }))
+    );
+    let elsewhere = || {
+        let direction = Direction::named(inputs.settings, inputs, &scenario.name).filter(|_| is_held)?;
+        let assessment = assess(inputs.settings, inputs, now, &scenario.service)?;
+        objection_hold(inputs, now, &assessment, direction, allowed.map(|(loss, _)| loss))
+    };
+    match data_loss_hold(inputs.monitor, scenario, now.mono, allowed).or_else(elsewhere) {
         Some(Hold::LagAboveRpo { predicted, .. }) => RequestedLoss::Above(predicted),
         Some(Hold::LagUnknown { .. }) => RequestedLoss::Unknown,
         _ => RequestedLoss::Within,

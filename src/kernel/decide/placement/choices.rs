@@ -265,12 +265,14 @@ fn obstacle(member: &ServiceState, id: RegionId) -> Option<Obstacle> {
         || member.repair().is_some()
         || member.current_move().is_some_and(|current| current.has_stopped_workloads);
     let has_failed = id == ACTIVE && member.outage.is_some() && !is_explained;
+    // Without a database, only its machines can show that a region whose application fails is still there.
+    let is_gone = has_failed && region.database == Database::Absent && region.machines != Machines::Answer;
     match region.fitness {
         _ if matches!(region.data, Data::Empty | Data::Foreign) => Some(Obstacle::OtherData),
         // The end of its run does not stop the copy, which would make a promoted server a standby again.
         _ if region.is_half_rejoined => Some(Obstacle::Unfit),
         Fitness::PartMissing => Some(Obstacle::PartMissing),
-        _ if !region.database.answers() || (has_failed && region.database == Database::Absent) => Some(Obstacle::Down),
+        _ if !region.database.answers() || is_gone => Some(Obstacle::Down),
         Fitness::Unfit | Fitness::Vetoed => Some(Obstacle::Unfit),
         _ if member.router == Router::Fails && needs_router(member, id) => Some(Obstacle::Router),
         _ if is_stuck(member, id) => Some(Obstacle::Stuck),

@@ -6,8 +6,8 @@
 use crate::decide::placement::choices::{Choice, Obstacle};
 use crate::decide::placement::decision::ServiceDecision;
 use crate::decide::placement::service_state::{
-    ACTIVE, Application, Data, Database, Fitness, MoveProgress, MoveStage, RegionId, ServiceState, Succession, Traffic,
-    Writes,
+    ACTIVE, Application, Data, Database, Fitness, Machines, MoveProgress, MoveStage, RegionId, ServiceState,
+    Succession, Traffic, Writes,
 };
 
 /// The region whose databases the clients write to.
@@ -134,7 +134,9 @@ fn is_advisable(member: &ServiceState, circumstances: Circumstances, choice: Cho
         && !member.has_clients(choice.region)
         && (choice.obstacle, choice.loss) == (Some(Obstacle::Application), Writes::Unknown);
     let has_no_database = choice.region == ACTIVE && circumstances.is_active_silent;
-    choice.is_offered() && !is_left_to_run && is_harmless && !is_gamble && !has_no_database
+    // The move would only stop the application where it can still be started.
+    let has_no_machines = member[choice.region].is_silent() && member[ACTIVE].machines == Machines::Answer;
+    choice.is_offered() && !is_left_to_run && is_harmless && !is_gamble && !has_no_database && !has_no_machines
 }
 
 /// Judges a choice while the active database has lost data that another region still has.

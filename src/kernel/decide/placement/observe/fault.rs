@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::service_state::Database;
 use crate::decide::policy::{plan_duration, time_to_decide};
 use crate::decide::regions::stored::{Direction, last_run_end};
 use crate::detect::detector::Detector;
@@ -79,8 +80,13 @@ pub(crate) fn next_try_at(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) ->
         let has_failed = |fence: StepIndex| matches!(run.steps[fence].state, StepState::Ended(StepEnd::Failed { .. }));
         run.incident.as_ref() == Some(&incident.id) && run.steps_with(EffectKind::Fence).any(has_failed)
     };
+    // A fence that was too slow may take effect after its run. The move is then the only way to take writes again.
+    let is_fenced_late = Observed::new(inputs, now, direction).source() == Database::Fenced
+        && inputs.ledger.roles.get(service).is_none_or(|roles| roles.fenced_by.is_none());
     let were_in_vain = (has_interrupted_unit(&last) && has_interrupted_unit(&earlier))
-        || (has_failed_fence(&last) && (has_failed_fence(&earlier) || earlier.is_given_up_switchover()));
+        || (!is_fenced_late
+            && has_failed_fence(&last)
+            && (has_failed_fence(&earlier) || earlier.is_given_up_switchover()));
     // A region that has not had its try is no repetition.
     let is_known = |run: &RunLedger| {
         let way = Direction::named(inputs.settings, inputs, &run.scenario);

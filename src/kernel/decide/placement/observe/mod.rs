@@ -186,10 +186,12 @@ fn observe_unit(inputs: Inputs<'_>, now: Now, (first_service, region): &UnitKey)
         let directions = active_directions(inputs.settings, inputs, service);
         let Some(&first) = directions.first() else { continue };
         let (home, observed) = (&first.pair.from, Observed::new(inputs, now, first));
+        // Just after a run, as one that fences the old side, no database is known. That must not free the name.
+        let database = || observed.source_before_run().unwrap_or_else(|| observed.source());
         if home == region {
             unit.add(service, observe_member(inputs, now, unit.next_id(), &directions));
         } else if open_incident(inputs, &directions).is_none()
-            && matches!(observed.source(), Database::Writable | Database::Absent)
+            && matches!(database(), Database::Writable | Database::Absent)
             && observed.traffic(home) == Traffic::Here
         {
             unit.situation.elsewhere = units.region_number(home).map(UnitRegionId);
