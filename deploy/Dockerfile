@@ -1,7 +1,7 @@
 # syntax=docker/dockerfile:1
 # docker build -f deploy/Dockerfile -t failoverd .
 
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /src
 COPY . .
 # Where docs/ is published, for the links in pages.

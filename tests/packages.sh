@@ -12,16 +12,14 @@ mkdir -p "$here"
 # The dependencies that the tests have built, linked: theirs stay as they are.
 export CARGO_BUILD_BUILD_DIR="$here/build" CARGO_TARGET_DIR="$here/target" CARGO_INCREMENTAL=0
 mkdir -p "$here/build/debug"
-for part in .fingerprint build deps; do
-  if [ -d "$built/debug/$part" ]; then cp -al "$built/debug/$part" "$here/build/debug/"; fi
-done
+if [ -d "$built/debug/build" ]; then cp -al "$built/debug/build" "$here/build/debug/"; fi
 
 # try NAME ARGUMENT...: installs it, and sees whether it works.
 try() {
   local name="$1" begun=$SECONDS binary="$here/$1/bin/failoverd"
   shift
   # cargo may take our own crates from elsewhere for these.
-  rm -rf "$here"/build/debug/.fingerprint/failoverd* "$here"/build/debug/deps/*failoverd*
+  rm -rf "$here"/build/debug/build/failoverd*
   cargo install --quiet --locked --debug --no-track --root "$here/$name" "$@"
   "$binary" --version
   tests/install/fails_over.sh "$binary"

@@ -18,13 +18,13 @@ jobs:
     timeout-minutes: 90
     # The long tests need Debian 12 and root: they install servers and create network namespaces.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-node@v4
         with:
-          node-version: 20
+          node-version: 26
       # For Kubernetes, Helm, Valkey and MySQL, which Debian lacks.
       - uses: mamba-org/setup-micromamba@v2
       - uses: Swatinem/rust-cache@v2

@@ -17,7 +17,7 @@ jobs:
     runs-on: ubuntu-24.04-arm
     timeout-minutes: 90
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v4
       - name: Build and install the package
@@ -41,7 +41,7 @@ jobs:
     timeout-minutes: 120
     # Debian 12 sets the oldest glibc that the binary needs. Each package is installed and tried, which needs root.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4
@@ -50,7 +50,7 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-node@v4
         with:
-          node-version: 20
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
       - uses: actions/download-artifact@v4
         with:

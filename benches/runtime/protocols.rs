@@ -181,14 +181,18 @@ async fn measure_blackbox(protocol: &Protocol) -> Result<Option<Cost>> {
 
 /// Starts a server that completes handshakes for `localhost`, and writes its authority's certificate to `ca_file`.
 async fn start_tls_server(ca_file: &Path) -> Result<(u16, AbortOnDropHandle<()>)> {
-    let (ca_key, key) = (rcgen::KeyPair::generate()?, rcgen::KeyPair::generate()?);
+    let (ca_key, key) = (
+        rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+        rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+    );
     let mut authority = rcgen::CertificateParams::new(Vec::new())?;
     authority.distinguished_name.push(rcgen::DnType::CommonName, "bench");
     authority.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     std::fs::write(ca_file, authority.self_signed(&ca_key)?.pem())?;
     let issuer = rcgen::Issuer::new(authority, ca_key);
     let certificate = rcgen::CertificateParams::new(["localhost".to_owned()])?.signed_by(&key, &issuer)?;
-    let config = rustls::ServerConfig::builder()
+    let config = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
+        .with_safe_default_protocol_versions()?
         .with_no_client_auth()
         .with_single_cert(vec![certificate.der().clone()], PrivatePkcs8KeyDer::from(key.serialize_der()).into())?;
     let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));

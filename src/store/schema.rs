@@ -368,7 +368,7 @@ pub(super) fn describe(error: &rusqlite::Error) -> String {
             format!("another process keeps it locked ({error}); is a sqlite3 shell or a backup open on it?")
         }
         Some(ErrorCode::SystemIoFailure) => {
-            let code = error.sqlite_error().map_or(0, |error| error.extended_code);
+            let code = error.sqlite_error().map_or(0, |error| error.extended_code.get());
             format!("the disk or the file system failed ({error}, code {code}); check the kernel's log")
         }
         Some(ErrorCode::NotADatabase) => "it is not a SQLite database; name another file in daemon.state".to_owned(),

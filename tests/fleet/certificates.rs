@@ -9,7 +9,7 @@ use anyhow::Result;
 use rcgen::string::Ia5String;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
-    SanType,
+    PKCS_ECDSA_P256_SHA256, SanType,
 };
 
 /// The seconds of a day.
@@ -31,7 +31,7 @@ impl Certificates {
     /// Creates only the authority, in `dir` itself.
     pub fn create_in(dir: &Path) -> Result<Self> {
         fs::create_dir_all(dir)?;
-        let (this, key) = (Self(dir.to_owned()), KeyPair::generate()?);
+        let (this, key) = (Self(dir.to_owned()), KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?);
         let mut params = parameters("failoverd vantages", Vec::new(), VALIDITY)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -48,7 +48,7 @@ impl Certificates {
     pub fn issue_for(&self, name: &str, domain: &str, seconds: i64) -> Result<()> {
         let read = |file: &str| fs::read_to_string(self.0.join(file));
         let issuer = Issuer::from_ca_cert_pem(&read("ca.pem")?, KeyPair::from_pem(&read("ca.key")?)?)?;
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let mut params = parameters(name, vec!["127.0.0.1".to_owned()], seconds)?;
         params.subject_alt_names.push(SanType::URI(Ia5String::try_from(format!("failoverd://{domain}/{name}"))?));
         params.use_authority_key_identifier_extension = true;

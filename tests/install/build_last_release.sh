@@ -9,10 +9,8 @@ trap 'rm -rf "$work"' EXIT
 mkdir -p "$work/source" "$work/target/debug"
 git archive "$(<tests/install/last-release)" | tar -C "$work/source" -x
 # It links the dependencies that the tests have built. Cargo would take our own crates for those of the release.
-for part in .fingerprint build deps; do
-  if [ -d "$built/debug/$part" ]; then cp -al "$built/debug/$part" "$work/target/debug/"; fi
-done
-rm -rf "$work"/target/debug/{.fingerprint,build,deps}/*failoverd*
+if [ -d "$built/debug/build" ]; then cp -al "$built/debug/build" "$work/target/debug/"; fi
+rm -rf "$work"/target/debug/build/failoverd*
 cd "$work/source"
 # A build for a test has the same features of those dependencies, and includes the binary.
 RUSTC_WORKSPACE_WRAPPER='' CARGO_TARGET_DIR="$work/target" \

@@ -258,7 +258,7 @@ fn endless_flapping_stops_replay_early() {
             at: second * 1000,
             health,
             latency: None,
-            cause: Some(CauseKind::ConnectionRefused).filter(|_| second % 10 < 2),
+            cause: (second % 10 < 2).then_some(CauseKind::ConnectionRefused),
         }
     });
     let history = History::new([Series::new("api".into(), points.collect(), Duration::from_secs(1))]).expect("some");

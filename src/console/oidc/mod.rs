@@ -269,8 +269,8 @@ mod tests {
     fn id_token_must_match_issuer_audience_and_nonce() {
         let settings: Oidc =
             serde_json::from_value(json!({ "issuer": "https://id.example", "client_id": "us" })).unwrap();
-        let [provider_key, other_key] =
-            [(); 2].map(|()| EncodingKey::from_ec_der(&rcgen::KeyPair::generate().unwrap().serialize_der()));
+        let generate = || rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
+        let [provider_key, other_key] = [(); 2].map(|()| EncodingKey::from_ec_der(&generate().serialize_der()));
         let keys =
             json!({ "keys": [{ "kty": "unknown" }, Jwk::from_encoding_key(&provider_key, Algorithm::ES256).unwrap()] });
         let valid =

@@ -223,7 +223,7 @@ impl RestoreCopy {
             env,
             secrets: secrets.map(|(name, _)| name.clone()).collect(),
             directory: copy.directory.clone(),
-            ids: Some(prepared.owner.ids()).filter(|_| rustix::process::geteuid().is_root()),
+            ids: rustix::process::geteuid().is_root().then(|| prepared.owner.ids()),
             stdin: None,
             output_limit: MAX_LOG_BYTES,
             time_limit: context.remaining().saturating_add(MAX_LIFETIME),

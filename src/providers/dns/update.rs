@@ -260,7 +260,8 @@ impl Update {
             message.add_update(record);
         }
         if let Some(name) = &self.sentinel {
-            let text = RData::TXT(TXT::new(vec![sentinel::format_sentinel(context)]));
+            let text = sentinel::format_sentinel(context);
+            let text = RData::TXT(TXT::try_from(text.clone()).map_err(|_| RecordError::InvalidValue(text))?);
             message.add_update(empty_record(name, RecordType::TXT, DNSClass::ANY));
             message.add_update(Record::from_rdata(name.clone(), DEFAULT_TTL, text));
         }

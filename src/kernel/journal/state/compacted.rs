@@ -65,14 +65,14 @@ impl<V: Keyed> Pack<V> {
     fn compress(values: &[V]) -> Option<Self> {
         let text = serde_json::to_vec(values).ok()?;
         serde_json::from_slice::<Vec<V>>(&text).ok().filter(|decoded| decoded == values)?;
-        let packed = lz4_flex::compress_prepend_size(&text).into_boxed_slice();
+        let packed = lz4_flex::block::compress_prepend_size(&text).into_boxed_slice();
         Some(Self { last: values.last()?.key().clone(), packed, cache: OnceLock::new() })
     }
 
     /// Decodes a stored pack. It is fully parsed once here, so that corruption is detected at load time.
     fn decode(text: &str) -> Result<(V::Key, Self), PackError> {
         let packed = BASE64.decode(text)?.into_boxed_slice();
-        let text = lz4_flex::decompress_size_prepended(&packed)?;
+        let text = lz4_flex::block::decompress_size_prepended(&packed)?;
         let values: Vec<V> = serde_json::from_slice(&text)?;
         let (Some(first), Some(last)) = (values.first(), values.last()) else { return Err(PackError::Empty) };
         Ok((first.key().clone(), Self { last: last.key().clone(), packed, cache: OnceLock::new() }))
@@ -80,7 +80,7 @@ impl<V: Keyed> Pack<V> {
 
     /// Returns the values, oldest first.
     fn unpack(&self) -> Vec<V> {
-        let text = lz4_flex::decompress_size_prepended(&self.packed).expect("checked by `compress` or `decode`");
+        let text = lz4_flex::block::decompress_size_prepended(&self.packed).expect("checked by `compress` or `decode`");
         serde_json::from_slice(&text).expect("checked by `compress` or `decode`")
     }
 

@@ -180,11 +180,7 @@ impl World {
                     awaited: peer.peers.awaited(),
                 };
                 let (now, responds) = (self.members[index].harness.now.mono, !peer.is_down);
-                self.members[index].peers.record_response(
-                    &NAMES[other].into(),
-                    (now, now),
-                    Some(status).filter(|_| responds),
-                );
+                self.members[index].peers.record_response(&NAMES[other].into(), (now, now), responds.then_some(status));
             }
         }
     }

@@ -345,14 +345,14 @@ fn draw_cluster(rng: &mut Rng, case: &mut Case, fault_free: bool) {
         let from = rng.between(5_000, 100_000);
         case.quorum_lost.push((from, from + rng.between(1_000, 25_000)));
     }
-    for node in 0..3 {
+    for cuts in &mut case.link_cuts {
         for _ in 0..rng.below(4) {
             let from = rng.between(2_000, 110_000);
             let to = FAULTS_END_MS.min(from + rng.between(3_000, 40_000));
             // A link fails in one direction or in both.
             for to_store in [true, false] {
                 if rng.chance(650) {
-                    case.link_cuts[node].push(LinkCut { to_store, from, to });
+                    cuts.push(LinkCut { to_store, from, to });
                 }
             }
         }

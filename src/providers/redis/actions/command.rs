@@ -93,15 +93,18 @@ impl Command {
                 members.len() == args.tail(2).len() && members.iter().all(|member| *member == expected_value)
             }
             CommandKind::Fields => {
-                let pairs: Vec<_> = args.tail(2).chunks_exact(2).collect();
+                let (pairs, _) = args.tail(2).as_chunks::<2>();
                 let mut command = cmd("HMGET");
                 command.arg(key);
-                for pair in &pairs {
-                    command.arg(&pair[0]);
+                for [field, _] in pairs {
+                    command.arg(field);
                 }
                 let current: Vec<Option<Vec<u8>>> = query(connection, &command, deadline).await?;
                 current.len() == pairs.len()
-                    && current.iter().zip(&pairs).all(|(current, pair)| current.as_deref() == Some(pair[1].as_bytes()))
+                    && current
+                        .iter()
+                        .zip(pairs)
+                        .all(|(current, [_, value])| current.as_deref() == Some(value.as_bytes()))
             }
             CommandKind::NoFields => {
                 let current: Vec<Option<Vec<u8>>> =

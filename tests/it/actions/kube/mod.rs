@@ -124,7 +124,7 @@ struct LimitedAuthority(AtomicU32);
 
 impl Authority for LimitedAuthority {
     fn permit(&self, epoch: Epoch) -> Result<(), Denied> {
-        let remaining = self.0.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |remaining| remaining.checked_sub(1));
+        let remaining = self.0.try_update(Ordering::SeqCst, Ordering::SeqCst, |remaining| remaining.checked_sub(1));
         remaining.map(drop).map_err(|_| Denied::Overtaken { ours: epoch, highest: Epoch(99) })
     }
 }

@@ -21,7 +21,7 @@ fn respond(query: &Message, over_tcp: bool) -> Option<Message> {
         "slow" => RData::A(A::new(127, 0, 0, 1)),
         "alias" => RData::CNAME(CNAME(Name::from_ascii("LB.example.").ok()?)),
         "global" => RData::CNAME(CNAME(Name::from_ascii("health.us-east-2.amazonaws.com.").ok()?)),
-        "text" => RData::TXT(TXT::new(vec!["Some Text.".into()])),
+        "text" => RData::TXT(TXT::try_from("Some Text.".to_owned()).ok()?),
         "long" if over_tcp => RData::A(A::new(192, 0, 2, 2)),
         "long" => {
             response.metadata.truncation = true;
