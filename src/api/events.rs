@@ -2,7 +2,6 @@
 //! ones.
 
 use std::collections::{HashMap, HashSet};
-use std::convert::Infallible;
 use std::mem::discriminant;
 use std::sync::Arc;
 
@@ -33,7 +32,7 @@ pub(crate) fn stream(handle: Arc<dyn Handle>, is_authorized: impl Fn() -> bool +
             Some((futures::stream::iter(events), (views, new, handle, is_authorized)))
         },
     );
-    let events = Sse::new(initial.chain(updates.flatten()).map(Ok::<_, Infallible>)).keep_alive(KeepAlive::default());
+    let events = Sse::new(initial.chain(updates.flatten()).map(Ok::<_, !>)).keep_alive(KeepAlive::default());
     ([("x-accel-buffering", "no")], events).into_response()
 }
 

@@ -1,5 +1,6 @@
 //! Tests of the API over a real Unix socket, with a fake daemon that records its calls.
 
+use std::assert_matches;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -145,7 +146,7 @@ async fn client_reads_views_and_sends_commands() {
         (client.command(&Command::Ack { incident: "x".into() }).await.map(drop), "not_found"),
         (client.command(&Command::Resume).await.map(drop), "guard"),
     ] {
-        assert!(matches!(&result, Err(ClientError::Refused(refusal)) if refusal.code == code), "{result:?}");
+        assert_matches!(&result, Err(ClientError::Refused(refusal)) if refusal.code == code);
     }
     let calls = fixture.fake.calls.lock().expect("whole").clone();
     assert_eq!(calls.len(), 3);
@@ -303,10 +304,10 @@ async fn client_reports_daemon_not_running() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("none.sock");
     let error = Client::new(&path).expect("a client").status().await.expect_err("nobody");
-    assert!(matches!(error, ClientError::NotRunning { .. }), "{error}");
+    assert_matches!(error, ClientError::NotRunning { .. }, "{error}");
     drop(std::os::unix::net::UnixListener::bind(&path).expect("free"));
     let error = Client::new(&path).expect("a client").status().await.expect_err("dead");
-    assert!(matches!(&error, ClientError::NotRunning { why: reason, .. } if reason.contains("exited")), "{error}");
+    assert_matches!(&error, ClientError::NotRunning { why: reason, .. } if reason.contains("exited"), "{error}");
     let closed = TcpListener::bind("127.0.0.1:0").await.expect("a port").local_addr().expect("bound");
     let http = reqwest::Client::builder().no_proxy().tls_certs_only([]).build().expect("a client");
     let remote = Client::remote(&format!("https://{closed}").parse().expect("a URL"), http);

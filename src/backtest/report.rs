@@ -292,6 +292,8 @@ fn parallel_map<T: Send>(count: usize, work: impl Fn(usize) -> T + Sync) -> Vec<
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::super::score::Spread;
     use super::*;
 
@@ -333,10 +335,8 @@ mod tests {
             reason,
             "of 3 settings 1 fail over where there was no outage, 1 miss an outage, 1 are refused by `failoverd check`"
         );
-        assert!(matches!(advise(&variants, None), Advice::None(reason) if reason.contains("--outages")));
-        assert!(
-            matches!(advise(&variants, Some(&[])), Advice::None(reason) if reason.contains("within what was recorded"))
-        );
+        assert_matches!(advise(&variants, None), Advice::None(reason) if reason.contains("--outages"));
+        assert_matches!(advise(&variants, Some(&[])), Advice::None(reason) if reason.contains("within what was recorded"));
     }
 
     #[test]

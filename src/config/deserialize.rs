@@ -398,6 +398,8 @@ fn translate_error(message: &str) -> (String, String) {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[derive(serde::Deserialize, Debug)]
@@ -430,7 +432,7 @@ mod tests {
             classify(json!({ "number": 1, "kind": "three" })),
             SerdeError::UnknownVariant("three".into(), vec!["one".into(), "two".into()])
         );
-        assert!(matches!(classify(json!({ "number": "x" })), SerdeError::Other(_)));
+        assert_matches!(classify(json!({ "number": "x" })), SerdeError::Other(_));
     }
 
     #[test]

@@ -343,6 +343,7 @@ fn phase_name(phase: Phase) -> &'static str {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::sync::atomic::{AtomicU32, Ordering};
 
     use serde_json::Value;
@@ -451,7 +452,7 @@ mod tests {
     #[tokio::test]
     async fn call_needs_the_permit_of_the_store() {
         let results = set_switch(Arc::new(DenyAll), &[1]).await;
-        assert!(matches!(results[0].outcome, CallOutcome::NotPermitted { .. }), "{results:?}");
+        assert_matches!(results[0].outcome, CallOutcome::NotPermitted { .. }, "{results:?}");
     }
 
     #[tokio::test]
@@ -482,9 +483,9 @@ mod tests {
         };
         // Waits that double up to an hour would allow only a dozen polls.
         let paced_result = run_verify(true, 30 * SECOND).await;
-        assert!(matches!(paced_result, Verified::Yes { .. }), "{paced_result:?}");
+        assert_matches!(paced_result, Verified::Yes { .. });
         // Fifty polls ten milliseconds apart would have finished.
         let unpaced_result = run_verify(false, 2 * SECOND).await;
-        assert!(matches!(unpaced_result, Verified::NotYet { .. }), "{unpaced_result:?}");
+        assert_matches!(unpaced_result, Verified::NotYet { .. });
     }
 }

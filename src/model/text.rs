@@ -98,6 +98,8 @@ fn escape_hidden(text: &str, keep_newlines: bool) -> Cow<'_, str> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -112,6 +114,6 @@ mod tests {
             validate_note(Some(&"ü".repeat(MAX_NOTE_CHARS))).is_ok()
                 && validate_note(Some(&"x".repeat(MAX_NOTE_CHARS + 1))).is_err()
         );
-        assert!(matches!(escape_line("übung 日本 🔴"), Cow::Borrowed(_)));
+        assert_matches!(escape_line("übung 日本 🔴"), Cow::Borrowed(_));
     }
 }

@@ -1,6 +1,7 @@
 //! The embedded state under killed processes and full, failing or read-only disks. The child process is this test
 //! binary, running only [`child`].
 
+use std::assert_matches;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
@@ -130,7 +131,7 @@ fn acknowledged_records_survive_sigkill() {
         let next: u64 = writer.next_line_after("owned").expect("the state is free again after a kill").parse().unwrap();
         assert!(next > durable, "record {durable} was reported durable, and {next} comes next");
         let error = SqliteState::open(&state).err().unwrap();
-        assert!(matches!(error, JournalError::Held { .. }), "{error}");
+        assert_matches!(error, JournalError::Held { .. }, "{error}");
         assert!(error.to_string().contains(&format!("pid {} on host", writer.child.id())), "{error}");
         // Let the child write some records, and kill it at a different point in each round.
         std::thread::sleep(Duration::from_millis(5 + 17 * round));

@@ -57,6 +57,8 @@ pub(crate) fn admit(
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::api::{AccessLists, Peer};
 
@@ -84,10 +86,10 @@ mod tests {
             assert_eq!(create(shared, None).unwrap(), (None, true));
             assert_eq!(create(shared, Some("linda")).unwrap(), (Some("linda".into()), false));
             assert!(create(shared, Some("ann@shop.example")).is_ok());
-            assert!(matches!(create(shared, Some("lnida")), Err(Forbidden::Unlisted { .. })));
+            assert_matches!(create(shared, Some("lnida")), Err(Forbidden::Unlisted { .. }));
         }
         assert_eq!(create(64_001, None).unwrap(), (None, false));
         assert_eq!(create(64_001, Some("64001")).unwrap(), (None, false));
-        assert!(matches!(create(64_001, Some("linda")), Err(Forbidden::OtherPerson)));
+        assert_matches!(create(64_001, Some("linda")), Err(Forbidden::OtherPerson));
     }
 }

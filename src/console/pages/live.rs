@@ -1,6 +1,5 @@
 //! The live pages, and the server-sent events that update them.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -118,7 +117,7 @@ fn stream(console: Arc<Console>, visitor: Visitor, uri: Uri) -> Response {
                 Event::default().event("patch").data(patch::encode(&sent, &main))
             };
             let pause = (started.elapsed() * CPU_BUDGET_DIVISOR).clamp(MIN_UPDATE_INTERVAL, MAX_UPDATE_INTERVAL);
-            Some((Ok::<_, Infallible>(event), (pause, main)))
+            Some((Ok::<_, !>(event), (pause, main)))
         }
     });
     ([("x-accel-buffering", "no")], Sse::new(events)).into_response()

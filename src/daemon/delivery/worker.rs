@@ -151,7 +151,7 @@ impl DeliveryWorker {
         tracing::error!(route = %self.route.name, %error, "the outbox cannot be written");
     }
 
-    async fn work(&mut self) -> Result<std::convert::Infallible, JournalError> {
+    async fn work(&mut self) -> Result<!, JournalError> {
         let shown = lock(&self.shared.outbox).alerts(&self.route.name).unwrap_or_default();
         self.shown = shown.into_iter().map(|notice| (notice.alert().key, notice)).collect();
         loop {

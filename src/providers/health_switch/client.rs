@@ -234,6 +234,8 @@ impl Switches {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn setting(on: bool, epoch: u64) -> Setting {
@@ -292,7 +294,7 @@ mod tests {
             assert_eq!(east_state(&before), Some(false), "{text:?}");
             assert_eq!(east_state(&load_switches(dir.path())), None, "{text:?}: not its initial state");
             let error = set(dir.path(), "east", &setting(true, 6)).expect_err("not over what is not ours");
-            assert!(matches!(error, SwitchError::Corrupt { .. }), "{error}");
+            assert_matches!(error, SwitchError::Corrupt { .. }, "{error}");
         }
         std::fs::remove_file(switch_path(dir.path(), "east")).expect("removed");
         assert_eq!(east_state(&before), Some(false), "a setting does not go away by itself");

@@ -205,6 +205,8 @@ fn compare(master: &Users, replica: &Users, seen: &[Client]) -> Vec<Objection> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -215,7 +217,7 @@ mod tests {
             id=5 addr=10.0.0.8:1 laddr=10.0.0.1:6379 flags=P sub=1 cmd=subscribe user=listener\n\
             id=4 addr=10.0.1.1:1 laddr=10.0.0.1:6379 flags=S cmd=replconf user=job";
         let Sessions { clients: seen, monitors, .. } = parse_sessions(list, "1");
-        assert!(matches!(&monitors[..], [only] if only.user == "east"), "{monitors:?}");
+        assert_matches!(&monitors[..], [only] if only.user == "east");
         let (broken, not_proved) = (Some(true), Some(false));
         for (own, other, expected) in [
             ("web on #a ~* +@all", "web on sanitize-payload #a #b ~* +@all", None),

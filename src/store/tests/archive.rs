@@ -1,5 +1,7 @@
 //! Tests that archived records leave the database but remain readable.
 
+use std::assert_matches;
+
 use super::*;
 use kernel::journal::state::ledger::Ledger;
 use kernel::model::{AbortCause, JournalRecord};
@@ -129,10 +131,7 @@ fn archived_records_remain_readable() {
     let (mut journal, _outbox, authority) = fixture.open();
     journal.append(&records(805, [JournalEntry::Paused { by: "ann".into(), after_standalone: false }])).unwrap();
     assert_eq!(authority.highest_epoch(), Epoch(1));
-    assert!(
-        matches!(journal.append(&records(806, [run_started(1)])), Err(JournalError::Write { .. })),
-        "granted before"
-    );
+    assert_matches!(journal.append(&records(806, [run_started(1)])), Err(JournalError::Write { .. }), "granted before");
 }
 
 #[test]
@@ -161,9 +160,9 @@ fn damaged_archive_is_reported_but_does_not_block_startup() {
         foreign_archive(&foreign_records)
     };
     fs::write(&file, foreign).unwrap();
-    assert!(matches!(audit(&fixture.path), Err(JournalError::Corrupt { .. })), "a file of another journal");
+    assert_matches!(audit(&fixture.path), Err(JournalError::Corrupt { .. }), "a file of another journal");
     fs::write(&file, &original[..original.len() / 2]).unwrap();
-    assert!(matches!(audit(&fixture.path), Err(JournalError::Corrupt { .. })), "half of it");
+    assert_matches!(audit(&fixture.path), Err(JournalError::Corrupt { .. }), "half of it");
     fs::remove_file(&file).unwrap();
     let message = read_journal(&fixture.path).unwrap_err().to_string();
     assert!(message.contains("records 1 to 20 were moved to") && message.contains("copy that file to"), "{message}");

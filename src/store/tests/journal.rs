@@ -1,5 +1,6 @@
 //! Tests of the journal's status, of notices written with records, and of audits.
 
+use std::assert_matches;
 use std::sync::Mutex;
 
 use super::samples::{notice, paused_records};
@@ -76,7 +77,7 @@ fn external_checksum_detects_rewrite_and_truncation() {
     }
     for (seq, checksum, expected_text) in [(2, &chained[2].1, "rewritten"), (4, &chained[2].1, "the end was cut off")] {
         let error = audit_against(&fixture.path, seq, checksum).unwrap_err();
-        assert!(matches!(error, JournalError::Corrupt { seq: of, .. } if of == seq), "{error}");
+        assert_matches!(error, JournalError::Corrupt { seq: of, .. } if of == seq, "{error}");
         assert!(error.to_string().contains(expected_text), "{error}");
     }
 }

@@ -1,5 +1,6 @@
 //! Tests of the store's guarantees, on real files.
 
+use std::assert_matches;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -107,11 +108,11 @@ fn sequence_gap_is_rejected_and_stops_writes() {
     let fixture = TempStore::with_records(2);
     let (mut journal, _outbox, authority) = fixture.open();
     let error = journal.append(&paused_records(4, 1)).unwrap_err();
-    assert!(matches!(error, JournalError::Write { .. }), "{error}");
+    assert_matches!(error, JournalError::Write { .. }, "{error}");
     assert!(error.to_string().contains("record 3 comes next"), "{error}");
     let error = journal.append(&paused_records(3, 1)).unwrap_err();
     assert!(error.to_string().contains("nothing is written any more"), "{error}");
-    assert!(matches!(authority.permit(Epoch(1)), Err(Denied::StoreInDoubt(_))));
+    assert_matches!(authority.permit(Epoch(1)), Err(Denied::StoreInDoubt(_)));
     assert_eq!(journal.replay().unwrap().len(), 2);
 }
 
@@ -137,7 +138,7 @@ fn corruption_is_reported_at_its_record() {
         let fixture = TempStore::with_records(5);
         fixture.execute_sql(sql);
         for error in [SqliteState::open(&fixture.path).err().unwrap(), read_journal(&fixture.path).unwrap_err()] {
-            assert!(matches!(error, JournalError::Corrupt { seq: found, .. } if found == seq), "{sql}: {error}");
+            assert_matches!(error, JournalError::Corrupt { seq: found, .. } if found == seq, "{sql}: {error}");
             assert!(error.to_string().contains(expected_text), "{sql}: {error}");
         }
     }
@@ -189,14 +190,14 @@ fn second_open_fails_and_names_lock_holder() {
     let error = SqliteState::open(&fixture.path).err().unwrap();
     let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let text = error.to_string();
-    assert!(matches!(error, JournalError::Held { .. }), "{text}");
+    assert_matches!(error, JournalError::Held { .. }, "{text}");
     for part in [format!("pid {}", std::process::id()), host, format!("failoverd {}", env!("CARGO_PKG_VERSION"))] {
         assert!(text.contains(&part), "{part:?} is not in {text:?}");
     }
     // The lock also applies through a symlink.
     let link = fixture.path.with_file_name("link.db");
     std::os::unix::fs::symlink(&fixture.path, &link).unwrap();
-    assert!(matches!(SqliteState::open(&link), Err(JournalError::Held { .. })));
+    assert_matches!(SqliteState::open(&link).map(drop), Err(JournalError::Held { .. }));
     // Reading does not need the lock.
     assert_eq!(read_journal(&fixture.path).unwrap().len(), 1);
     drop(state);
@@ -284,8 +285,8 @@ fn full_disk_stops_all_writes() {
     assert!(error.to_string().contains("no space is left"), "{error}");
     limit(100_000).unwrap();
     let error = journal.append(&paused_records(2, 1)).unwrap_err();
-    assert!(matches!(&error, JournalError::Write { reason, .. } if reason.contains("any more")), "{error}");
-    assert!(matches!(authority.permit(Epoch(1)), Err(Denied::StoreInDoubt(reason)) if reason.contains("no space")));
+    assert_matches!(&error, JournalError::Write { reason, .. } if reason.contains("any more"), "{error}");
+    assert_matches!(authority.permit(Epoch(1)), Err(Denied::StoreInDoubt(reason)) if reason.contains("no space"));
     assert!(outbox.put(&["sms".into()], &notice("after")).is_err());
     // Reads still work, because pending notices must still be delivered.
     assert_eq!(outbox.pending("sms", 9).unwrap().len(), 1);
@@ -299,12 +300,12 @@ fn full_disk_stops_all_writes() {
 fn epoch_is_granted_once_and_only_highest_is_permitted() {
     let fixture = TempStore::new();
     let (mut journal, _outbox, authority) = fixture.open();
-    assert!(matches!(authority.permit(Epoch(0)), Err(Denied::StoreInDoubt(_))));
-    assert!(matches!(authority.permit(Epoch(1)), Err(Denied::StoreInDoubt(_))));
+    assert_matches!(authority.permit(Epoch(0)), Err(Denied::StoreInDoubt(_)));
+    assert_matches!(authority.permit(Epoch(1)), Err(Denied::StoreInDoubt(_)));
     journal.append(&records(1, [run_started(1), run_started(3)])).unwrap();
     assert_eq!(authority.permit(Epoch(1)), Err(Denied::Overtaken { ours: Epoch(1), highest: Epoch(3) }));
     assert_eq!(authority.permit(Epoch(3)), Ok(()));
-    assert!(matches!(authority.permit(Epoch(4)), Err(Denied::StoreInDoubt(_))));
+    assert_matches!(authority.permit(Epoch(4)), Err(Denied::StoreInDoubt(_)));
     let error = journal.append(&records(3, [run_started(3)])).unwrap_err();
     assert!(error.to_string().contains("granted before"), "{error}");
 }
@@ -323,10 +324,10 @@ fn replaced_file_revokes_permits() {
             if replaced {
                 fs::write(&file, fs::read(&backup).unwrap()).unwrap();
             }
-            assert!(matches!(authority.permit(Epoch(1)), Err(Denied::StoreInDoubt(_))), "state.db{suffix} {replaced}");
+            assert_matches!(authority.permit(Epoch(1)), Err(Denied::StoreInDoubt(_)), "state.db{suffix} {replaced}");
             // Restoring the file does not help, because writes made meanwhile are unknown.
             fs::rename(&backup, &file).unwrap();
-            assert!(matches!(authority.permit(Epoch(1)), Err(Denied::StoreInDoubt(_))));
+            assert_matches!(authority.permit(Epoch(1)), Err(Denied::StoreInDoubt(_)));
             assert!(journal.append(&paused_records(2, 1)).is_err());
         }
     }

@@ -371,7 +371,7 @@ fn finish_write(shared: &Arc<Shared>, outcome: WriteResult) -> Value {
 /// Wraps a stream of lines in a chunked response.
 pub(super) fn streaming_response<S>(lines: S) -> Response
 where
-    S: futures::Stream<Item = Result<Bytes, std::convert::Infallible>> + Send + 'static,
+    S: futures::Stream<Item = Result<Bytes, !>> + Send + 'static,
 {
     ([(header::CONTENT_TYPE, "application/json")], Body::from_stream(lines)).into_response()
 }

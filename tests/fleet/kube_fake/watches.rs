@@ -55,7 +55,7 @@ pub(super) fn serve(shared: &Arc<Shared>, call: &ApiCall) -> Result<Response, St
     Ok(streaming_response(futures::stream::unfold(watch, next_line)))
 }
 
-async fn next_line(mut watch: Watch) -> Option<(Result<Bytes, std::convert::Infallible>, Watch)> {
+async fn next_line(mut watch: Watch) -> Option<(Result<Bytes, !>, Watch)> {
     loop {
         while let Some(event) = watch.pending.pop_front() {
             if watch.filter.matches(&event.object) {

@@ -1,5 +1,6 @@
 //! The daemon's health switches, queried as a DNS provider's health checkers would.
 
+use std::assert_matches;
 use std::io::Read;
 use std::net::TcpStream;
 
@@ -156,7 +157,7 @@ async fn one_client_cannot_starve_others() -> Result<()> {
     .await?;
     for mut stream in idle {
         stream.set_read_timeout(Some(SOON))?;
-        assert!(matches!(stream.read(&mut [0; 1]), Ok(0) | Err(_)));
+        assert_matches!(stream.read(&mut [0; 1]), Ok(0) | Err(_));
     }
     Ok(())
 }

@@ -232,20 +232,22 @@ fn check_certificate(not_after: i64) -> Finding {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
     fn imminent_problems_fail_and_name_their_setting() {
         let ttl = Duration::from_secs(10);
-        assert!(matches!(check_latency(Duration::from_millis(300), ttl), Passed(_)));
+        assert_matches!(check_latency(Duration::from_millis(300), ttl), Passed(_));
         assert_eq!(
             check_latency(Duration::from_millis(400), ttl),
             Failed("answers in 400 ms: set `etcd.ttl` to at least 13s".into())
         );
         let storage = |room| check_storage(&EndpointState { latency: ttl, room, alarms: Vec::new() });
-        assert!(matches!(storage(Some((1800 << 20, None))), Failed(text) if text.contains("--quota-backend-bytes")));
-        assert!(matches!(storage(Some((1800 << 20, Some(8 << 30)))), Passed(_)));
-        assert!(matches!(storage(None), Passed(text) if text.contains("restore of etcd may go unnoticed")));
-        assert!(matches!(check_certificate(jiff::Timestamp::now().as_second() + 86_400), Failed(_)));
+        assert_matches!(storage(Some((1800 << 20, None))), Failed(text) if text.contains("--quota-backend-bytes"));
+        assert_matches!(storage(Some((1800 << 20, Some(8 << 30)))), Passed(_));
+        assert_matches!(storage(None), Passed(text) if text.contains("restore of etcd may go unnoticed"));
+        assert_matches!(check_certificate(jiff::Timestamp::now().as_second() + 86_400), Failed(_));
     }
 }

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 use crate::config::print::Expanded;
 use kernel::model::Plan;
@@ -181,7 +183,7 @@ fn lost_region_is_drained_and_returns_gradually() {
 fn service_without_parts_only_alerts() {
     let loaded =
         load_clean("[services.x]\nregions = [\"a\", \"b\"]\nrto = \"5m\"\nhealth.tcp.address = \"{region}.x:1\"");
-    assert!(matches!(loaded.settings.scenarios.as_slice(), [only] if only.plan.is_none()));
+    assert_matches!(loaded.settings.scenarios.as_slice(), [only] if only.plan.is_none());
 }
 
 #[test]

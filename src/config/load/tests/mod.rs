@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 use kernel::model::{EffectKind, HumanDuration, Mode, OnError, Work};
 
@@ -260,7 +262,7 @@ fn long_wait_extends_default_timeout() {
     let text = "[plans.p.steps.s]\nwait = \"30m\"\n[plans.p.steps.t]\nwait = \"1s\"";
     let loaded = ConfigDir::new(text).load_ok();
     let steps = &loaded.settings.plans[0].steps;
-    assert!(matches!(steps[0].work, Work::Wait { .. }));
+    assert_matches!(steps[0].work, Work::Wait { .. });
     assert_eq!(steps[0].timeout, HumanDuration::secs(3600));
     assert_eq!(steps[1].timeout, HumanDuration::secs(600));
 }

@@ -1,5 +1,7 @@
 //! Tests of the expansion and validation of the plan language.
 
+use std::assert_matches;
+
 use super::*;
 use kernel::model::{Arguments, Plan, Reference, RunKind, Step, StepEndKind, StepGuard, Work};
 
@@ -49,7 +51,7 @@ fn join_takes_a_secret_and_no_other_table() {
         assert!(!found.is_empty() && found.iter().all(|error| error.contains("bad_join")), "{part}: {found:?}");
     }
     let found = errors("[plans.p.steps.s]\nexec.run.argv = ['/bin/login', { join = ['--password=', { env = 'X' }] }]");
-    assert!(matches!(&found[..], [error] if error.starts_with("2 secret_in_argument")), "{found:?}");
+    assert_matches!(&found[..], [error] if error.starts_with("2 secret_in_argument"));
 }
 
 #[test]

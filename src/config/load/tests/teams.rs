@@ -1,5 +1,7 @@
 //! Files of several teams: clashes, the place of a mistake, and secrets in quoted lines.
 
+use std::assert_matches;
+
 use super::*;
 use crate::config::clashes::UNWATCHED;
 
@@ -45,11 +47,11 @@ fn name_that_two_teams_define_is_reported_with_both_places() {
     ] {
         let found = clashes(&config.with_fragment("pay.toml", &team("pay")));
         let expected = format!("`probes.api` is defined in {first} and again in conf.d/pay.toml:1");
-        assert!(matches!(&found[..], [(UNWATCHED, message)] if message.starts_with(&expected)), "{found:?}");
+        assert_matches!(&found[..], [(UNWATCHED, message)] if message.starts_with(&expected));
     }
     let same_scenario = team("auth").replace("api", "db");
     let found = clashes(&ConfigDir::new(&team("auth")).with_fragment("db.toml", &same_scenario));
-    assert!(matches!(&found[..], [(UNWATCHED, message)] if message.starts_with("`scenarios.auth`")), "{found:?}");
+    assert_matches!(&found[..], [(UNWATCHED, message)] if message.starts_with("`scenarios.auth`"));
 }
 
 #[test]
@@ -57,7 +59,7 @@ fn templates_that_generate_one_name_clash() {
     let other = "[each.team]\nof = [\"a\"]\n[each.team.probes.TEAM-api]\nhttp = { url = \"https://other.example/\" }\n";
     let found = clashes(&ConfigDir::new(TEMPLATE).with_fragment("team.toml", other));
     let expected = "the templates in failoverd.toml:3 and conf.d/team.toml:3 both generate `probes.a-api`";
-    assert!(matches!(&found[..], [(UNWATCHED, message)] if message.starts_with(expected)), "{found:?}");
+    assert_matches!(&found[..], [(UNWATCHED, message)] if message.starts_with(expected));
 }
 
 #[test]
@@ -80,7 +82,7 @@ fn mistake_is_reported_once_in_the_file_that_has_it() {
     let errors = ConfigDir::new(TEMPLATE).with_fragment("b.toml", "[scenarios.b-outage]\nseverty = \"P0\"\n").errors();
     let places: Vec<String> =
         errors.iter().filter(|error| error.level == Level::Error).map(|error| error.location()).collect();
-    assert!(matches!(&places[..], [place] if place.ends_with("b.toml:2:1")), "{errors}");
+    assert_matches!(&places[..], [place] if place.ends_with("b.toml:2:1"), "{errors}");
 }
 
 #[test]

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
@@ -53,9 +54,9 @@ fn too_few_samples_are_unknown() {
     let mut window = Window::new(settings());
     let observation = feed(&mut window, 0, vec![success(10); 19]);
     assert_eq!(kind(&observation), Some(CauseKind::NoData));
-    assert!(matches!(observation, ProbeObservation::Unknown { .. }), "{observation:?}");
+    assert_matches!(observation, ProbeObservation::Unknown { .. });
     let observation = feed(&mut window, 19, [success(10)]);
-    assert!(matches!(observation, ProbeObservation::Up { degraded: None, .. }), "{observation:?}");
+    assert_matches!(observation, ProbeObservation::Up { degraded: None, .. });
 }
 
 #[test]
@@ -67,10 +68,7 @@ fn slow_responses_are_degraded() {
     assert_eq!(cause.kind, CauseKind::SlowWindow);
     assert!(cause.detail.starts_with("p90 of 40 responses within 1 min is "), "{cause}");
     assert!(cause.detail.ends_with(", more than 500 ms"), "{cause}");
-    assert!(
-        matches!(observation, ProbeObservation::Up { latency, .. } if (850..=950).contains(&latency.as_millis())),
-        "{observation:?}"
-    );
+    assert_matches!(observation, ProbeObservation::Up { latency, .. } if (850..=950).contains(&latency.as_millis()));
     let figures: Vec<_> =
         observation.facts().expect("facts").measurements.iter().map(|figure| figure.name.as_str()).collect();
     assert_eq!(figures, ["looks", "p90", "error_ratio"]);
@@ -97,8 +95,9 @@ fn all_failures_leave_no_latency() {
     assert_eq!(kind(&feed(&mut window, 0, vec![Sample::Failed; 40])), Some(CauseKind::ErrorRatio));
     let mut window = Window::new(WindowSettings { error_ratio: None, ..settings() });
     let observation = feed(&mut window, 0, vec![Sample::Failed; 40]);
-    assert!(
-        matches!(observation, ProbeObservation::Unknown { .. }),
+    assert_matches!(
+        observation,
+        ProbeObservation::Unknown { .. },
         "nobody answered, so nobody was slow: {observation:?}"
     );
 }

@@ -1,5 +1,6 @@
 //! Alerts: each cause has its own key, which is open exactly while the cause lasts, and nothing pages without a cause.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use failoverd_kernel::model::*;
@@ -83,7 +84,7 @@ fn down_probe_without_incident_is_reported_and_pages_once_the_backup_fails() {
     assert!(pages(&harness).is_empty());
     harness.fail_probes(&["standby"]);
     harness.run_for(60);
-    assert!(matches!(pages(&harness)[..], [page] if page.contains("api is down, and so is the backup")));
+    assert_matches!(pages(&harness)[..], [page] if page.contains("api is down, and so is the backup"));
     harness.end_outage();
     harness.run_for(5);
     let statuses: Vec<_> =

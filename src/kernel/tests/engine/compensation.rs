@@ -1,5 +1,7 @@
 //! Abort before the point of no return, and compensation.
 
+use std::assert_matches;
+
 use failoverd_kernel::journal::state::run::StepState;
 use failoverd_kernel::model::*;
 use failoverd_kernel::{Command, EngineEffect, EngineEvent};
@@ -152,8 +154,9 @@ fn unknown_apply_is_observed_before_compensation() {
         assert_eq!(harness.changes(), changes, "it stands: {is_applied}");
         assert!(harness.phases("b").starts_with("observe apply observe"), "{}", harness.phases("b"));
         assert_eq!(harness.result(), Some(RunResult::Aborted));
-        assert!(
-            matches!(harness.step_state("b"), StepState::Undone(Applied::Accepted { .. })),
+        assert_matches!(
+            harness.step_state("b"),
+            StepState::Undone(Applied::Accepted { .. }),
             "{:?}",
             harness.step_state("b")
         );
@@ -222,7 +225,7 @@ fn compensation_resumes_after_crash() {
     let mut harness = stopped_at_c(|harness| harness.script_replies("b", Phase::Compensate, [Reply::Hang]));
     harness.command(ABORT).unwrap();
     harness.run_for(5);
-    assert!(matches!(harness.step_state("b"), StepState::Undoing), "{:?}", harness.step_state("b"));
+    assert_matches!(harness.step_state("b"), StepState::Undoing, "{:?}", harness.step_state("b"));
     harness.restart(harness.durable.len());
     harness.run_for(10);
     assert_eq!(harness.result(), Some(RunResult::Aborted));

@@ -1,5 +1,7 @@
 //! Drills use the code and guards of a real failover and never delay one.
 
+use std::assert_matches;
+
 use crate::commands::failover;
 use failoverd_kernel::journal::state::run::{DrillResult, RunLedger, StepState};
 use failoverd_kernel::model::*;
@@ -249,7 +251,7 @@ fn failed_step_fails_drill_without_paging() {
     assert!(harness.applied_steps.is_empty(), "past the point of no return of a stand-in: {:?}", harness.applied_steps);
     assert!(harness.notices_of(NoticeKind::RunParked).is_empty());
     let rows = harness.engine.plan_evidence(harness.now).rows;
-    assert!(matches!(&rows[0].verdict, Compliance::Misses { why: reason } if reason.contains("the last drill failed")));
+    assert_matches!(&rows[0].verdict, Compliance::Misses { why: reason } if reason.contains("the last drill failed"));
 }
 
 /// A real run may continue past a failed step, but a drill exists to detect that failure.
@@ -406,7 +408,7 @@ fn drill_exceeding_rto_fails() {
     );
     harness.command(drill_command()).unwrap();
     harness.run_for(20);
-    assert!(matches!(verdict(&harness), Some(DrillVerdict::Failed { reason }) if reason.contains("the RTO is 5 s")));
+    assert_matches!(verdict(&harness), Some(DrillVerdict::Failed { reason }) if reason.contains("the RTO is 5 s"));
 }
 
 /// 2026-01-05 is a Monday.
@@ -509,7 +511,7 @@ fn drill_is_overdue_when_last_pass_is_too_old() {
     harness.run_for(3);
     assert_eq!(row_verdict(&harness), Compliance::Meets);
     harness.run_for(60);
-    assert!(matches!(row_verdict(&harness), Compliance::Overdue { since: Some(_) }));
+    assert_matches!(row_verdict(&harness), Compliance::Overdue { since: Some(_) });
 }
 
 /// Runs a drill whose promotion takes `seconds`.
@@ -599,5 +601,5 @@ fn drill_compensation_intent_is_journaled_first() {
         );
         assert!(intent.is_some() && intent < call, "{step}: intent at {intent:?}, call at {call:?}");
     }
-    assert!(matches!(harness.step_state("fence"), StepState::Undone(Applied::Accepted { .. })));
+    assert_matches!(harness.step_state("fence"), StepState::Undone(Applied::Accepted { .. }));
 }

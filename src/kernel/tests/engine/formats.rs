@@ -1,5 +1,7 @@
 //! The stored form of records: what the earlier formats meant, and what the current one says.
 
+use std::assert_matches;
+
 use failoverd_kernel::journal::state::ledger::Ledger;
 use failoverd_kernel::model::encoding::{parse_record, stored_json};
 use failoverd_kernel::model::*;
@@ -99,7 +101,7 @@ fn facts_within_earlier_texts_are_recognized() {
 #[test]
 fn texts_of_the_current_format_mean_nothing() {
     let command = json!({ "kind": "command", "by": "ann", "command": "{}", "result": "roles recorded", "format": 4 });
-    assert!(matches!(parse(&command).unwrap().entry, JournalEntry::Command { .. }));
+    assert_matches!(parse(&command).unwrap().entry, JournalEntry::Command { .. });
 
     let mut harness = Harness::settled(settings());
     let failover = Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None };

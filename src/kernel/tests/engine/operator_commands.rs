@@ -1,5 +1,7 @@
 //! Operator commands during a run (pause, abort, retry, skip, step approval) and their journal records.
 
+use std::assert_matches;
+
 use crate::commands::failover;
 use failoverd_kernel::Command;
 use failoverd_kernel::model::*;
@@ -123,7 +125,7 @@ fn pause_finishes_running_step_and_starts_no_other() {
     harness.send_event(failoverd_kernel::EngineEvent::Outcome { call: verify, outcome, blocker: None });
     harness.run_for(30);
     assert_eq!(harness.changes(), "fence scale");
-    assert!(matches!(harness.step_state("fence"), failoverd_kernel::journal::state::run::StepState::Ended(_)));
+    assert_matches!(harness.step_state("fence"), failoverd_kernel::journal::state::run::StepState::Ended(_));
     harness.command(Command::Resume).unwrap();
     harness.run_for(60);
     assert!(harness.changes().starts_with("fence scale promote"), "{}", harness.changes());

@@ -1,5 +1,6 @@
 //! The regional event as the unit of acknowledgement and approval: what one response covers, and what it does not.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use failoverd_kernel::journal::state::ledger::Ledger;
@@ -277,7 +278,7 @@ fn loss_is_accepted_only_where_it_is_above_the_rpo_and_up_to_the_allowance() {
     };
     allow(&mut harness, 120, false);
     assert_eq!(started(&harness), ["auth"]);
-    assert!(matches!(harness.runs()[0].purpose, Purpose::Approved { allow_data_loss: None, .. }));
+    assert_matches!(harness.runs()[0].purpose, Purpose::Approved { allow_data_loss: None, .. });
     allow(&mut harness, 400, false);
     assert_eq!(
         (started(&harness), request(&harness).services[0].loss),

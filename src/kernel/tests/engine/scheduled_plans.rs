@@ -1,5 +1,7 @@
 //! A plan with a `schedule` runs quietly, whatever else happens, and delays no failover.
 
+use std::assert_matches;
+
 use failoverd_kernel::Command;
 use failoverd_kernel::model::*;
 
@@ -32,7 +34,7 @@ fn only_a_failure_pages_and_the_next_run_starts_anyway() {
     harness.script_replies("dump", Phase::Observe, vec![Reply::Return(CallOutcome::Observed(failure))]);
     harness.run_for(900);
     assert_eq!((backups(&harness), harness.result()), (3, Some(RunResult::Done)));
-    assert!(matches!(pages(&harness)[..], [page] if page.contains("the disk is full")), "{:?}", pages(&harness));
+    assert_matches!(pages(&harness)[..], [page] if page.contains("the disk is full"), "{:?}", pages(&harness));
 }
 
 #[test]

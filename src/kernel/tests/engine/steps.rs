@@ -1,5 +1,6 @@
 //! The phases of one step (observe, intent, apply, verify) and the failures that can interrupt them.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use crate::commands::failover;
@@ -37,7 +38,7 @@ fn completed_change_is_not_applied_again() {
         harness.applied_steps.insert("fence".into());
     });
     assert_eq!(harness.phases("fence"), "observe verify");
-    assert!(matches!(harness.step_state("fence"), StepState::Ended(StepEnd::Done { already: true, .. })));
+    assert_matches!(harness.step_state("fence"), StepState::Ended(StepEnd::Done { already: true, .. }));
     assert_eq!(harness.result(), Some(RunResult::Done));
 }
 
@@ -284,7 +285,7 @@ fn failed_notification_never_fails_run() {
             harness.script_always("tell", Phase::Apply, &Reply::Return(refused(false)))
         });
         assert_eq!(harness.result(), Some(RunResult::Done));
-        assert!(matches!(harness.step_state("tell"), StepState::Ended(StepEnd::Failed { .. })));
+        assert_matches!(harness.step_state("tell"), StepState::Ended(StepEnd::Failed { .. }));
     }
 }
 
@@ -440,7 +441,7 @@ fn accepted_unobservable_step_is_not_repeated_after_crash() {
         harness.script_always("hook", Phase::Observe, &observed(Observed::Unobservable));
         harness.script_replies("hook", Phase::Verify, [Reply::Hang]);
     });
-    assert!(matches!(harness.step_state("hook"), StepState::Applied(Applied::Accepted { .. })));
+    assert_matches!(harness.step_state("hook"), StepState::Applied(Applied::Accepted { .. }));
     harness.restart(harness.durable.len());
     harness.run_for(5);
     assert_eq!(harness.phases("hook").matches("apply").count(), 1);

@@ -1,5 +1,7 @@
 //! The two-person rule, for approvals and manual commands and for every authentication method.
 
+use std::assert_matches;
+
 use crate::commands::{approve_with_loss, failover, failover_with_loss};
 use failoverd_kernel::Command;
 use failoverd_kernel::model::*;
@@ -226,9 +228,7 @@ fn personal_token_is_its_person() {
     approve_as(&mut harness, &token);
     assert!(harness.runs().is_empty());
     approve_as(&mut harness, "bob");
-    assert!(
-        matches!(&harness.latest_run().purpose, Purpose::Approved { by, .. } if by == "ann (token laptop) and bob")
-    );
+    assert_matches!(&harness.latest_run().purpose, Purpose::Approved { by, .. } if by == "ann (token laptop) and bob");
 }
 
 #[test]
@@ -314,5 +314,5 @@ fn approvals_with_different_losses_agree_on_the_smaller() {
     let name = harness.engine.settings().scenarios[0].name.to_string();
     harness.command_by("ann", failover(&name)).unwrap();
     assert!(harness.command_by("eve", failover_with_loss(&name, Some(60))).unwrap().run.is_some());
-    assert!(matches!(harness.latest_run().purpose, Purpose::Manual { allow_data_loss: None, .. }));
+    assert_matches!(harness.latest_run().purpose, Purpose::Manual { allow_data_loss: None, .. });
 }

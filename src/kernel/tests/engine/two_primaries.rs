@@ -1,5 +1,6 @@
 //! Split brain, where two servers of one database accept writes, and data loss above the prediction.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use failoverd_kernel::model::*;
@@ -104,7 +105,7 @@ fn swapped_roles_are_not_two_primaries() {
 #[test]
 fn promotion_beside_a_writable_primary_pages_after_its_next_observation() {
     let notices = notices_after_promotion(primary(8_000, 45));
-    assert!(matches!(notices.as_slice(), [(Importance::Page, _)]), "{notices:?}");
+    assert_matches!(notices.as_slice(), [(Importance::Page, _)]);
 }
 
 #[test]

@@ -103,11 +103,13 @@ impl Prober for Dynamodb {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
     fn undocumented_status_is_not_down() {
-        assert!(matches!(evaluate_status("t", "UPDATING"), Ok(Some(_))));
+        assert_matches!(evaluate_status("t", "UPDATING"), Ok(Some(_)));
         assert!(evaluate_status("t", "REGION_DISABLED").is_err_and(|fault| !fault.ours));
         assert!(evaluate_status("t", "NEW").is_err_and(|fault| fault.ours));
     }

@@ -1,6 +1,7 @@
 //! Tests against a test double, since this API has no implementation outside AWS. The double follows the linked
 //! documentation.
 
+use std::assert_matches;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -121,11 +122,11 @@ async fn sets_only_the_dial_awaits_deployment_and_undoes() {
     let (fake, action) = setup(62.5, false, json!({ "endpoint_group": group_arn(), "percent": 0 })).await;
     let Observed::NotDone { before, .. } = action.observe(&context()).await else { panic!("it is at 62.5 %") };
     let applied = action.apply(&context(), &before).await.unwrap();
-    assert!(matches!(applied, Applied::Accepted { .. }), "{applied:?}");
-    assert!(matches!(action.observe(&context()).await, Observed::InProgress { .. }), "it is being deployed");
-    assert!(matches!(action.verify(&context()).await, Verified::NotYet { .. }), "it is being deployed");
-    assert!(matches!(action.verify(&context()).await, Verified::Yes { .. }));
-    assert!(matches!(action.observe(&context()).await, Observed::Done { .. }));
+    assert_matches!(applied, Applied::Accepted { .. });
+    assert_matches!(action.observe(&context()).await, Observed::InProgress { .. }, "it is being deployed");
+    assert_matches!(action.verify(&context()).await, Verified::NotYet { .. }, "it is being deployed");
+    assert_matches!(action.verify(&context()).await, Verified::Yes { .. });
+    assert_matches!(action.observe(&context()).await, Observed::Done { .. });
     let current = fake.group.lock().unwrap().clone();
     assert_eq!(
         (current["TrafficDialPercentage"].as_f64(), current["EndpointDescriptions"][0]["Weight"].as_i64()),
@@ -133,14 +134,11 @@ async fn sets_only_the_dial_awaits_deployment_and_undoes() {
     );
 
     let undone = action.compensate(&context(), &before).await.unwrap();
-    assert!(matches!(undone, Applied::Accepted { .. }), "{undone:?}");
+    assert_matches!(undone, Applied::Accepted { .. });
     assert_eq!(fake.group.lock().unwrap()["TrafficDialPercentage"], 62.5);
     fake.group.lock().unwrap()["TrafficDialPercentage"] = json!(30.0);
     let conflicting = action.compensate(&context(), &before).await.unwrap();
-    assert!(
-        matches!(&conflicting, Applied::Refused { reason, .. } if reason.contains("somebody else")),
-        "{conflicting:?}"
-    );
+    assert_matches!(&conflicting, Applied::Refused { reason, .. } if reason.contains("somebody else"));
     assert_eq!(fake.updates.load(Ordering::SeqCst), 2);
 }
 
@@ -148,11 +146,11 @@ async fn sets_only_the_dial_awaits_deployment_and_undoes() {
 async fn lost_response_is_unknown_and_missing_group_is_impossible() {
     let (_fake, action) = setup(100.0, true, json!({ "endpoint_group": group_arn(), "percent": 0 })).await;
     let applied = action.apply(&context(), &Value::Null).await.unwrap();
-    assert!(matches!(applied, Applied::Unknown { .. }), "{applied:?}");
-    assert!(matches!(action.observe(&context()).await, Observed::InProgress { .. }), "it was done all the same");
+    assert_matches!(applied, Applied::Unknown { .. });
+    assert_matches!(action.observe(&context()).await, Observed::InProgress { .. }, "it was done all the same");
     let (_fake, action) = setup(100.0, false, json!({ "endpoint_group": group_arn() + "x", "percent": 0 })).await;
     let observed = action.observe(&context()).await;
-    assert!(matches!(observed, Observed::Impossible { .. }), "{observed:?}");
+    assert_matches!(observed, Observed::Impossible { .. });
 }
 
 #[test]

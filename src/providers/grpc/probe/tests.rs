@@ -1,7 +1,5 @@
 //! Tests against tonic's health service on a real HTTP/2 server.
 
-use std::convert::Infallible;
-
 use hyper::body::Incoming;
 use hyper::server::conn::http2::Builder;
 use hyper::service::service_fn;
@@ -27,7 +25,7 @@ where
 {
     let service = service_fn(move |request| {
         let respond = respond(request);
-        async move { Ok::<_, Infallible>(respond.await) }
+        async move { Ok::<_, !>(respond.await) }
     });
     let _ = Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), service).await;
 }

@@ -1,7 +1,6 @@
 //! Saves and rebuilds a MySQL server with the clone plugin, so that no data passes through the daemon.
 //! <https://dev.mysql.com/doc/refman/8.4/en/clone-plugin.html>
 
-use std::convert::Infallible;
 use std::path::Path;
 use std::time::Duration;
 
@@ -46,7 +45,7 @@ async fn execute_on_fenced(context: &ActionContext, server: &mut Session, sql: &
 }
 
 /// Reports the progress of the server's clone from a second connection, until the future is dropped.
-fn report_progress(server: &Session, phase: &'static str) -> impl Future<Output = Infallible> + use<> {
+fn report_progress(server: &Session, phase: &'static str) -> impl Future<Output = !> + use<> {
     let (address, ip, deadline) = (server.address.clone(), server.ip, server.deadline);
     Box::pin(async move {
         progress::report(phase);

@@ -1,6 +1,5 @@
 //! Sets and lifts the fence, and tests that a server takes writes.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use super::events::{Events, SCHEDULER_QUERY};
@@ -104,7 +103,7 @@ async fn end_sessions(
     session: &mut Session,
     spared: u32,
     is_released: &mut bool,
-) -> ActionResult<Infallible> {
+) -> ActionResult<!> {
     loop {
         kill_by_command(context, session, CLIENT_COMMANDS, spared).await?;
         tokio::time::sleep(GRACE).await;

@@ -2,7 +2,6 @@
 //!
 //! The time zone is not among them: our statements exchange times as numbers, or with their offset.
 
-use std::convert::Infallible;
 use std::future::{Ready, ready};
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -80,8 +79,8 @@ struct InMemory<T>(T);
 
 impl TlsConnect<DuplexStream> for InMemory<()> {
     type Stream = InMemory<DuplexStream>;
-    type Error = Infallible;
-    type Future = Ready<Result<Self::Stream, Infallible>>;
+    type Error = !;
+    type Future = Ready<Result<Self::Stream, !>>;
 
     fn connect(self, stream: DuplexStream) -> Self::Future {
         ready(Ok(InMemory(stream)))

@@ -209,6 +209,8 @@ fn is_postgres(pid: i32) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -219,7 +221,7 @@ mod tests {
         fs::create_dir(data.path()).unwrap();
         assert!(data.state().is_err(), "an empty folder is no data directory");
         fs::write(data.path().join("PG_VERSION"), "15\n").unwrap();
-        assert!(matches!(data.state(), Ok(DirState::Present { .. })));
+        assert_matches!(data.state(), Ok(DirState::Present { .. }));
         for pid in [std::process::id().to_string(), "999999999".into(), "x".into()] {
             fs::write(data.path().join("postmaster.pid"), format!("{pid}\n/x\n")).unwrap();
             assert_eq!(data.process(), ServerProcess::None, "{pid}");

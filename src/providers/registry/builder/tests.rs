@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use serde_json::{Value, json};
 
 use super::*;
@@ -68,10 +70,10 @@ fn contradictory_parameters_are_rejected() {
     assert!(!invalid.is_empty());
     for (kind, params) in invalid {
         let error = build(&spec(&kind, params.clone()), &clients).err();
-        assert!(matches!(error, Some(BuildError::Invalid { .. })), "{kind} {params}: {error:?}");
+        assert_matches!(error, Some(BuildError::Invalid { .. }), "{kind} {params}: {error:?}");
     }
     let error = build(&spec("rds.unknown", json!({})), &clients).err();
-    assert!(matches!(error, Some(BuildError::Params(_))), "{error:?}");
+    assert_matches!(error, Some(BuildError::Params(_)));
 }
 
 #[test]

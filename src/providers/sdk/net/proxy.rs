@@ -55,7 +55,7 @@ impl Proxies {
             .http(http.clone().unwrap_or_default())
             .https(https.clone().unwrap_or_default())
             .no(no_proxy.clone())
-            .build();
+            .build_lossy();
         Self { http, https, no_proxy, matcher }
     }
 
@@ -154,6 +154,8 @@ pub async fn probe_tunnel(proxy: &ProxyEndpoint, target: &str) -> TunnelResult {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn from_variables(variables: &[(&str, &str)]) -> Proxies {
@@ -212,7 +214,7 @@ mod tests {
         let first_byte = async { listener.accept().await.expect("a client").0.read_u8().await.expect("a byte") };
         let (result, first_byte) = tokio::join!(probe_tunnel(&proxy, "db.example:443"), first_byte);
         assert_eq!(first_byte, 0x16, "a TLS handshake record");
-        assert!(matches!(result, TunnelResult::Broken(_)), "{result:?}");
+        assert_matches!(result, TunnelResult::Broken(_));
     }
 
     #[tokio::test]
@@ -228,6 +230,6 @@ mod tests {
             assert_eq!(probe_tunnel(&mock_proxy(response).await, "db.example:443").await, expected);
         }
         let result = probe_tunnel(&endpoint("http://127.0.0.1:1"), "db.example:443").await;
-        assert!(matches!(result, TunnelResult::Broken(_)), "{result:?}");
+        assert_matches!(result, TunnelResult::Broken(_));
     }
 }

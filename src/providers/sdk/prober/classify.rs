@@ -238,6 +238,8 @@ pub fn classify_chain_or(error: &(dyn Error + 'static), detail: impl Into<String
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn observe_errno(errno: Errno) -> ProbeObservation {
@@ -253,10 +255,8 @@ mod tests {
             (Errno::HOSTUNREACH, CauseKind::Unreachable),
             (Errno::TIMEDOUT, CauseKind::Timeout),
         ] {
-            assert!(
-                matches!(observe_errno(errno), ProbeObservation::Down { cause, .. } if cause.kind == kind),
-                "{errno:?}"
-            );
+            assert_matches!(observe_errno(errno), ProbeObservation::Down { cause, .. } if cause.kind == kind,
+                "{errno:?}");
         }
     }
 
@@ -273,10 +273,8 @@ mod tests {
             Errno::NETUNREACH,
             Errno::NETDOWN,
         ] {
-            assert!(
-                matches!(observe_errno(errno), ProbeObservation::Unknown { cause } if cause.kind == CauseKind::LocalResource),
-                "{errno:?}"
-            );
+            assert_matches!(observe_errno(errno), ProbeObservation::Unknown { cause } if cause.kind == CauseKind::LocalResource,
+                "{errno:?}");
         }
     }
 

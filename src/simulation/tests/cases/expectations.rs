@@ -1,5 +1,7 @@
 //! What cases expect, and the commands whose acceptance they expect.
 
+use std::assert_matches;
+
 use super::*;
 
 impl Case {
@@ -47,7 +49,7 @@ impl Case {
     #[track_caller]
     fn expect_accepted(&mut self, command: Option<Command>) {
         let result = command.map(|command| self.command(command));
-        assert!(matches!(result, Some(Ok(_))), "{result:?}\n{}", self.trace());
+        assert_matches!(result, Some(Ok(_)), "{result:?}\n{}", self.trace());
     }
 
     #[track_caller]

@@ -1,5 +1,7 @@
 //! The parts of a service, in the cases that a test file cannot state. The others are in right.toml.
 
+use std::assert_matches;
+
 use super::*;
 
 #[test]
@@ -56,5 +58,5 @@ fn one_page_speaks_about_two_primaries() {
     case.run_for(40);
     let pages = case.notices().iter().filter(|notice| notice.kind == NoticeKind::TwoPrimaries);
     let subjects = Vec::from_iter(pages.filter(|page| page.importance == Importance::Page).map(|page| &page.subject));
-    assert!(matches!(subjects[..], [only] if only.contains("To stay in a")), "{subjects:#?}");
+    assert_matches!(subjects[..], [only] if only.contains("To stay in a"));
 }

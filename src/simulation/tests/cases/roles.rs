@@ -1,5 +1,7 @@
 //! Fixed sequences of events for services with several regions.
 
+use std::assert_matches;
+
 use super::*;
 
 fn three_regions() -> Setup {
@@ -42,7 +44,7 @@ fn stranded_writes_are_in_the_page_and_the_report() {
     assert!(report.timeline.iter().any(|(_, line)| line.starts_with("measured: ")), "{:?}", report.timeline);
     case.fail_over(B, A);
     let copies = case.engine().saved_copies();
-    assert!(matches!(&copies[..], [copy] if copy.place == "the archive" && copy.region.as_str() == "a"), "{copies:?}");
+    assert_matches!(&copies[..], [copy] if copy.place == "the archive" && copy.region.as_str() == "a");
 }
 
 #[test]

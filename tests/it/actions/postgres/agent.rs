@@ -1,5 +1,6 @@
 //! `failoverd agent`, and the actions that use it.
 
+use std::assert_matches;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -595,7 +596,7 @@ async fn finished_copy_is_not_repeated_because_the_start_fails() -> Result<()> {
         fixture.east.start_agent().await?;
         let error = fixture.rejoin(false).run().await.expect_err("it cannot start");
         assert!(error.to_string().contains("postgres.start"), "{error:#}");
-        assert!(matches!(fixture.rejoin(false).verify_once().await, Verified::Failed { .. }));
+        assert_matches!(fixture.rejoin(false).verify_once().await, Verified::Failed { .. });
         assert_eq!(fixture.east.log().contains("copying the primary"), is_first);
     }
     Ok(())

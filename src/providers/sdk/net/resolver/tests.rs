@@ -1,5 +1,6 @@
 //! Tests against name server doubles that follow RFC 1035. The expected answers are those of resolv.conf(5).
 
+use std::assert_matches;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use hickory_resolver::proto::op::{Message, ResponseCode};
@@ -137,7 +138,7 @@ async fn fallback_server_is_believed_only_about_names_that_it_knew() {
     resolver.lookup("internal.example", LONG).await.unwrap();
     first.set_mode(Mode::Fails(ResponseCode::ServFail));
     let error = resolver.lookup("internal.example", LONG).await.unwrap_err();
-    assert!(matches!(error, ResolveError::Unconfirmed { .. }), "{error}");
+    assert_matches!(error, ResolveError::Unconfirmed { .. }, "{error}");
     resolver.lookup("public.example", LONG).await.unwrap();
     second.delete_records();
     for _ in 0..2 {

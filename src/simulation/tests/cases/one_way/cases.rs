@@ -1,5 +1,6 @@
 //! One explicit case for each way in which a failover or a failback could lose writes.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use super::checker::is_serving;
@@ -427,7 +428,7 @@ fn outage_at_end_of_failback_pages() {
     sim.outside.lose(A);
     sim.run_for(30);
     let view = sim.status().scenarios.remove(0);
-    assert!(matches!(view.decision, Some(Decision::Hold(ref hold)) if hold.pages()), "{:?}", view.decision);
+    assert_matches!(view.decision, Some(Decision::Hold(ref hold)) if hold.pages(), "{:?}", view.decision);
 }
 
 #[test]
