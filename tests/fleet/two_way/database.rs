@@ -99,6 +99,11 @@ pub trait Database {
     /// Returns the IDs of all writes that the region has.
     async fn stored_ids(&self, region: usize) -> Result<BTreeSet<i64>>;
 
+    /// Returns the IDs of all writes in a copy that a rejoin has saved.
+    async fn saved_ids(&self, _copy: &Path) -> Result<BTreeSet<i64>> {
+        anyhow::bail!("the copies of this database cannot be read")
+    }
+
     /// Returns a count that starts at 0, and that each promotion of the region raises by one.
     async fn role_changes(&self, _region: usize) -> Result<u32> {
         anyhow::bail!("this database does not count its promotions")

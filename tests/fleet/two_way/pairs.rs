@@ -219,6 +219,14 @@ impl Database for RedisPair {
         self.servers[region].call(&["SMEMBERS", "writes"]).await
     }
 
+    async fn saved_ids(&self, copy: &Path) -> Result<BTreeSet<i64>> {
+        let mut reader = Redis::primary(RedisOptions::default()).await?;
+        let directory = reader.call::<Vec<String>>(&["CONFIG", "GET", "dir"]).await?.remove(1);
+        std::fs::copy(copy, Path::new(&directory).join("dump.rdb"))?;
+        reader.restart().await?;
+        reader.call(&["SMEMBERS", "writes"]).await
+    }
+
     /// The number of `REPLICAOF` commands since the server started.
     async fn role_changes(&self, region: usize) -> Result<u32> {
         let stats: String = self.servers[region].call(&["INFO", "commandstats"]).await?;

@@ -8,6 +8,7 @@ use anyhow::Result;
 use async_trait::async_trait;
 use futures::future::BoxFuture;
 use tokio::task::JoinSet;
+use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
 use crate::servers::redis::without_timeouts;
@@ -16,7 +17,7 @@ const CLIENT_COUNT: usize = 2;
 /// Each client writes about 100 times a second.
 const WRITE_INTERVAL: Duration = Duration::from_millis(10);
 /// Time after which a client gives a server up.
-const PATIENCE: Duration = Duration::from_secs(1);
+pub const PATIENCE: Duration = Duration::from_secs(1);
 
 /// An acknowledged write.
 #[derive(Clone, Copy, Debug)]
@@ -25,6 +26,8 @@ pub struct Ack {
     pub at: Instant,
     /// The position of the server's URL.
     pub server: usize,
+    /// The client came to this server because the one before it had not answered within [`PATIENCE`].
+    pub is_after_timeout: bool,
 }
 
 /// Running clients.
@@ -46,8 +49,10 @@ impl Writers {
         for _ in 0..CLIENT_COUNT {
             let (urls, log) = (urls.clone(), Arc::clone(&log));
             clients.spawn(async move {
+                let mut is_after_timeout = false;
                 for index in (0..urls.len()).cycle() {
-                    let _ended = write_until_error(connect, index, &urls[index], &log).await;
+                    let Err(error) = write_until_error(connect, index, &urls[index], is_after_timeout, &log).await;
+                    is_after_timeout = error.is::<Elapsed>();
                     tokio::time::sleep(WRITE_INTERVAL * 2).await;
                 }
             });
@@ -117,12 +122,12 @@ pub fn redis(url: String) -> BoxFuture<'static, Result<Box<dyn Connection>>> {
     })
 }
 
-async fn write_until_error(connect: Connect, server: usize, url: &str, log: &Log) -> Result<()> {
+async fn write_until_error(connect: Connect, server: usize, url: &str, is_after_timeout: bool, log: &Log) -> Result<!> {
     let mut connection = timeout(PATIENCE, connect(url.to_owned())).await??;
     loop {
         let id = log.next_id.fetch_add(1, Ordering::Relaxed);
         timeout(PATIENCE, connection.write(id)).await??;
-        log.acks.lock().expect("no client panics").push(Ack { id, at: Instant::now(), server });
+        log.acks.lock().expect("no client panics").push(Ack { id, at: Instant::now(), server, is_after_timeout });
         tokio::time::sleep(WRITE_INTERVAL).await;
     }
 }

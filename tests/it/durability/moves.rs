@@ -1,7 +1,7 @@
 //! The three moves of a declared service, with the death of the daemon that makes them. One daemon is restarted, and a
 //! cluster elects another leader. Both are judged alike, by the servers and by what the clients have written.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
@@ -180,20 +180,30 @@ impl Begun {
         let is_protected = async || regions.check_protected(&daemon.client.status().await?, since).await;
         eventually(TIMEOUT, "the service to be protected", is_protected).await?;
         if self.kind == Move::Reprotect {
-            // After a stall, a client tries the other server. What that takes before its fence is stranded, and saved.
-            let mut stranded = regions.acks();
-            stranded.retain(|ack| ack.at > self.started && ack.server != regions.active);
-            regions.newly_lost(&stranded).await?;
-        }
-        regions.check_no_loss().await?;
-        if self.kind == Move::Reprotect {
             let copy = newest_copy(daemons).await?.filter(|copy| Some(copy) != self.earlier_copy.as_ref());
             let copy =
                 copy.with_context(|| format!("no copy of the stranded writes is listed: {}", describe_run(&runs[0])))?;
+            self.check_strays_are_saved(daemons.parts().1, &copy).await?;
             // The daemon deletes none, and dozens of PostgreSQL's data directories would fill the disk.
             if copy.is_dir() && copy.to_string_lossy().contains(".failoverd-stranded/") {
                 std::fs::remove_dir_all(copy)?;
             }
+        }
+        daemons.parts().1.check_no_loss().await
+    }
+
+    /// Redis restarts as a master, and takes writes until it is fenced. Our clients do not follow the record: one that
+    /// times out on the active server, as in a stall of the machine, tries the returned one. Its writes there do not
+    /// count as lost, but the copy must have each of them.
+    async fn check_strays_are_saved(&self, regions: &mut Regions, copy: &Path) -> Result<()> {
+        let mut strays = regions.acks();
+        strays.retain(|ack| ack.at > self.started && ack.server != regions.active && ack.is_after_timeout);
+        let stranded = regions.newly_lost(&strays).await?;
+        if !stranded.is_empty() {
+            println!("after a timeout, clients made {} writes on the returned primary", stranded.len());
+            let saved = regions.database.saved_ids(copy).await?;
+            let missing = stranded.iter().find(|ack| !saved.contains(&ack.id));
+            ensure!(missing.is_none(), "{} lacks {missing:?}", copy.display());
         }
         Ok(())
     }
