@@ -26,6 +26,10 @@ def put_scaling_policy(self, moto=AutoScalingResponse.put_scaling_policy):
 
 def install():
     DBInstance.__init__ = init_instance
-    DBInstance.performance_insights_enabled = property(lambda self: self.enable_performance_insights)
+    # A modification sets it by the name that it has in a request.
+    DBInstance.performance_insights_enabled = property(
+        lambda self: self.enable_performance_insights,
+        lambda self, is_on: setattr(self, "enable_performance_insights", is_on),
+    )
     DBInstanceClustered.storage_throughput = DBInstance.storage_throughput.getter(lambda _: 0)
     AutoScalingResponse.put_scaling_policy = put_scaling_policy
