@@ -19,6 +19,15 @@ fn last_release() -> anyhow::Result<PathBuf> {
     binary.ok_or_else(|| anyhow::anyhow!("FAILOVERD_LAST_RELEASE is not set: `make upgrade` builds that binary"))
 }
 
+/// Fails if one of the notices is a page, or says that a service is unprotected.
+fn check_no_alarm(notices: &[serde_json::Value]) -> anyhow::Result<()> {
+    for notice in notices {
+        let is_unprotected = notice["subject"].as_str().is_some_and(|subject| subject.contains("unprotected"));
+        anyhow::ensure!(notice["importance"] != "page" && !is_unprotected, "{notice:#}");
+    }
+    Ok(())
+}
+
 fn tests_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests")
 }

@@ -58,6 +58,18 @@ async fn one_mariadb_server_becomes_protected_as_the_guide_says() -> Result<()> 
 }
 
 #[tokio::test]
+#[ignore = "make upgrade"]
+async fn last_release_is_upgraded_on_postgresql_set_up_as_the_guide_says() -> Result<()> {
+    run_script_for(Duration::from_mins(12), "upgrade.sh", |script| script.arg("postgresql")).await
+}
+
+#[tokio::test]
+#[ignore = "make upgrade"]
+async fn last_release_is_upgraded_on_mariadb_set_up_as_the_guide_says() -> Result<()> {
+    run_script_for(Duration::from_mins(12), "upgrade.sh", |script| script.arg("mariadb")).await
+}
+
+#[tokio::test]
 async fn init_follows_names_to_resources_with_generated_names() -> Result<()> {
     let moto = Moto::start().await?;
     run_script("aws_init.py", |script| script.envs(moto.env())).await

@@ -9,7 +9,7 @@ use fleet::two_way::pairs::{PostgresPair, RedisPair};
 use fleet::two_way::{Layout, TIMEOUT, Testbed};
 use fleet::{eventually, scratch_dir};
 
-use crate::faults::last_release;
+use crate::faults::{check_no_alarm, last_release};
 use crate::two_way::protection::name_open_port;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -18,7 +18,8 @@ async fn last_release_is_upgraded_with_its_agents() -> Result<()> {
     let folder = scratch_dir("upgrade")?;
     let installed = folder.path().join("failoverd");
     symlink(last_release()?, &installed)?;
-    let mut testbed = Testbed::start(&installed, Box::new(PostgresPair::start(&installed).await?)).await?;
+    let database = Box::new(PostgresPair::start(&installed).await?);
+    let mut testbed = Testbed::start_with(&installed, database, Vec::new(), |layout| layout.chat.clone()).await?;
     // A loss so soon after the start could come before the agent has heard of the daemon, and guarded its primary.
     testbed.switch_over().await?;
     testbed.lose_active_region(Fault::Kill, drop).await?;
@@ -27,17 +28,21 @@ async fn last_release_is_upgraded_with_its_agents() -> Result<()> {
     std::fs::remove_file(&installed)?;
     symlink(env!("CARGO_BIN_EXE_failoverd"), &installed)?;
     ensure!(testbed.daemon.process.terminate(TIMEOUT).await?.success());
+    testbed.regions.chat.clear_requests();
     testbed.restart_daemon(None)?;
     testbed.wait_until_protected().await?;
     let runs = testbed.daemon.client.runs().await?;
     ensure!(runs.iter().map(|run| &run.id).eq(earlier_runs.iter().map(|run| &run.id)), "{runs:?}");
+    check_no_alarm(&testbed.regions.notices())?;
     // The agents are still those of the last release.
     testbed.switch_over().await?;
 
+    testbed.regions.chat.clear_requests();
     for region in [0, 1] {
         testbed.regions.database.restart_agent(region).await?;
         testbed.wait_until_protected().await?;
     }
+    check_no_alarm(&testbed.regions.notices())?;
     testbed.regions.check_no_loss().await?;
     testbed.switch_over().await?;
     testbed.lose_active_region(Fault::Partition, drop).await?;
