@@ -20,7 +20,7 @@ use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{AdjustmentKind, EffectKind, Mode, Now, Purpose};
+use crate::model::{AdjustmentKind, EffectKind, Mode, Now, Purpose, ServiceRoles};
 use crate::plan::moves::effect;
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
@@ -69,9 +69,12 @@ pub(crate) fn pass_evidence_gate(
     };
     let wake = since + max_age.max(MIN_PATIENCE);
     // Nobody takes writes meanwhile, and the run holds back both the page and the failover.
+    let refutes = |roles: &ServiceRoles| {
+        !roles.fuller_copies.is_empty() || direction.is_some_and(|direction| direction.pair.to != roles.active)
+    };
     let is_refuted = run.is_own_reinstatement()
         && requested.is_empty()
-        && inputs.ledger.roles.get(&run.service).is_some_and(|roles| !roles.fuller_copies.is_empty());
+        && inputs.ledger.roles.get(&run.service).is_some_and(refutes);
     if now.mono >= wake || is_refuted {
         let cause = run.given_up_at(index, AbortReason::NoEvidence(&missing).to_string());
         nothing_depends_on(abandon(cx, now, &driver.run, cause));
@@ -107,6 +110,11 @@ fn check_evidence(
     let assessment = assess(inputs.settings, inputs, now, direction.service()).ok_or_else(no_evidence)?;
     let (member, work) = (&assessment.member, assessment.required_work());
     if run.is_own_reinstatement() {
+        // People may have moved the service while the run waited here. The new active region serves, and would pass for
+        // the one that the run has made writable (right.toml: "a hold is not lifted after a move by hand").
+        if *assessment.name(ACTIVE) != direction.pair.to {
+            return Err(MissingEvidence::MayNotBePrimary(direction.pair.to.clone()));
+        }
         let has_no_rival = member.others().all(|other| !member.serves(other));
         let destinations = member.others().filter(|other| member[*other].traffic == Traffic::Here);
         let is_name_left = run.purpose == Purpose::RestoreTraffic
