@@ -8,7 +8,9 @@ use crate::decide::regions::stored::Direction;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
-use crate::model::{AbortCause, ActionSpec, EffectKind, JournalEntry, Now, RunId, ServiceName, StepEnd, StopReason};
+use crate::model::{
+    AbortCause, ActionSpec, EffectKind, JournalEntry, Now, RunId, ServiceName, Step, StepEnd, StopReason,
+};
 use crate::notify::context::Emitter;
 use crate::plan::ancestors;
 use crate::plan::moves::{effect, gates, interrupts, is_same_move, preparations, steps_before};
@@ -111,6 +113,7 @@ impl Barriers {
             unit.retain(|driver| ledger.runs[&driver.run].is_switchover());
             if unit.len() > 1 {
                 barriers.hold_interruptions(ledger, &unit);
+                barriers.hold_promotions(ledger, &unit);
             }
         }
         barriers
@@ -185,6 +188,32 @@ impl Barriers {
         for run in runs() {
             let steps = run.step_indexes().filter(|step| interrupts(&run.plan, &run.plan.steps[*step]));
             self.unprepared.extend(steps.map(|step| ((run.id.clone(), step), preparing.run.clone())));
+        }
+    }
+
+    /// Lets no service of a planned switchover promote before all have fenced their databases, and have their last writes.
+    ///
+    /// A member whose standby does not catch up gives the move up, and the others go back with it. One that had promoted a
+    /// database of its own could not, and would take the shared ones away from that member (right.toml: "a unit promotes
+    /// only when all have their last writes").
+    fn hold_promotions(&mut self, ledger: &Ledger, unit: &[&Driver]) {
+        let runs = || unit.iter().map(|driver| &ledger.runs[&driver.run]);
+        if !runs().all(RunLedger::is_planned_switchover) || runs().any(RunLedger::may_have_promoted) {
+            return;
+        }
+        let is_handing_over = |driver: &&Driver| {
+            let run = &ledger.runs[&driver.run];
+            let earlier = steps_before(&run.plan, EffectKind::Promote);
+            let is_handover = |step: &Step| {
+                earlier.contains(&step.name) && matches!(effect(step), Some(EffectKind::Fence | EffectKind::Verify))
+            };
+            free_steps(ledger, driver, run).any(|step| is_handover(&run.plan.steps[step]) && !self.holds(&run.id, step))
+        };
+        // With two of them, each run has one that is not itself.
+        let handing_over = Vec::from_iter(unit.iter().copied().filter(is_handing_over).take(2));
+        for run in runs() {
+            let Some(awaited) = handing_over.iter().find(|other| other.run != run.id) else { continue };
+            self.unprepared.extend(run.promotions().map(|step| ((run.id.clone(), step), awaited.run.clone())));
         }
     }
 
