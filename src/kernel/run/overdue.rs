@@ -6,6 +6,7 @@ use crate::decide::context::Inputs;
 use crate::decide::placement::advice::alternatives;
 use crate::decide::placement::alert_state::{Deadline, Delay, Pace};
 use crate::decide::placement::observe::held_up::overrun_time;
+use crate::decide::regions::stored::{active_directions, open_incident};
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;
@@ -24,7 +25,7 @@ use crate::run::title::step_title;
 use crate::wording::advice::{Advice, Suggestion};
 use crate::wording::{Headline, Lateness, RunFact, SlowStep, StepTitle};
 
-/// The time for which a step of a reprotect may report nothing new, unless its estimate is longer.
+/// The time for which a step of a reprotect may report nothing new, also after it has overrun its estimate.
 const MAX_SILENCE: Duration = Duration::from_mins(10);
 /// The time for which its provider may report it as stalled.
 const MAX_STALL: Duration = Duration::from_secs(30);
@@ -71,7 +72,7 @@ pub(crate) fn timing(cx: &RunContext<'_>, now: Now, driver: &Driver) -> Option<T
         return None;
     }
     if run.is_reprotect() {
-        return time_reprotect(now, run, driver).filter(|_| !cx.is_suspended(&run.id));
+        return time_reprotect(cx.inputs(), now, run, driver).filter(|_| !cx.is_suspended(&run.id));
     }
     let is_recovery = !matches!(run.purpose, Purpose::Drill { .. } | Purpose::TwoPrimaries { .. });
     let is_outage = !run.is_planned() || run.has_begun_move() || run.interrupted_at().is_some();
@@ -121,12 +122,16 @@ fn time_left(now: Now, run: &RunLedger) -> Duration {
 }
 
 /// The steps of a reprotect may take a day, so their timeouts come too late. It is slow once it reports nothing new.
-fn time_reprotect(now: Now, run: &RunLedger, driver: &Driver) -> Option<Timing> {
+///
+/// In an outage, customers may be waiting for it. A silent step then gets no longer than one of a failover.
+fn time_reprotect(inputs: Inputs<'_>, now: Now, run: &RunLedger, driver: &Driver) -> Option<Timing> {
+    let is_outage = open_incident(inputs, &active_directions(inputs.settings, inputs, &run.service)).is_some();
+    let silence = if is_outage { PATIENCE } else { MAX_SILENCE };
     let due_at = |index: StepIndex| {
         let (step, activity) = (&run.plan.steps[index], &driver.steps[index]);
         let is_running = step.work.action().is_some()
             && matches!(run.steps[index].state, StepState::Pending | StepState::Intended | StepState::Applied(_));
-        let patience = if activity.is_stalled() { MAX_STALL } else { step.estimate.get().max(MAX_SILENCE) };
+        let patience = if activity.is_stalled() { MAX_STALL } else { overrun_time(inputs, run, index).max(silence) };
         let silent_since = activity.progressed.or(activity.started)?;
         is_running.then(|| (silent_since + patience, index))
     };
