@@ -109,8 +109,8 @@ impl fmt::Display for ConflictReport {
                  you remove that mark"
             ),
             ConflictFact::OtherPrimaryIsLost => format!(
-                "the database in {other} has taken writes beside that in {active}, and is down now. Clients that use it \
-                 are not served: bring it back, or send them to {active}, which lacks those writes"
+                "the database in {other} was a primary beside that in {active}, and is down now. Clients that use it \
+                 are not served: bring it back, or send them to {active}, which lacks what they wrote there"
             ),
             ConflictFact::ActiveLostData => format!(
                 "the database in {active} is empty, older or another one: {other} has data that it lacks, and is not \

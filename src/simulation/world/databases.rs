@@ -319,11 +319,13 @@ impl Databases {
 
     /// Replaces a server with a primary that has no data.
     pub(super) fn recreate_empty(&mut self, server: ServerId) {
+        // The probe of MySQL remembers the source of a replica, and reports how much the server has of it.
+        let has_known_source = self[server].source.is_some() && self[server].software == Software::Mysql;
         self.destroy_from(server, 0);
         self.detach(server);
         let own = &mut self.servers[server];
         (own.history, own.system) = (self.histories, self.histories);
-        (own.promoted_at, own.epoch) = Default::default();
+        (own.promoted_at, own.epoch) = (has_known_source.then_some(0), Default::default());
     }
 
     /// Restarts a server from a disk that lacks its newest writes, but knows of its promotion.

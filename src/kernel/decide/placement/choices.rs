@@ -244,12 +244,17 @@ fn taken_down(situation: &Situation, working: &[bool], unit_region: UnitRegionId
 ///
 /// Just after a run of its own, its database has not been probed, and unknown is not down. And one that is on its way back
 /// to the active region will work there in a moment. A move would take that from it, and the next page would ask to undo
-/// the move.
+/// the move. The same holds for one whose move has made its target ready, and only waits for a name that it shares.
 fn is_about_to_work(member: &ServiceState) -> bool {
     let is_returning = matches!(member.run, Some(Run::Reinstate { is_overdue: false, .. }))
         && matches!(member[ACTIVE].database, Database::Fenced | Database::Writable)
         && member.outage.is_none_or(|outage| !outage.spares_databases);
-    is_returning || (member.outage.is_none() && member[ACTIVE].database == Database::Unknown)
+    let has_ready_target = member.current_move().is_some_and(|current| {
+        let target = member[current.to];
+        (current.stage, current.progress, current.is_ending) == (MoveStage::Promoted, MoveProgress::Advancing, false)
+            && (target.database, target.application) == (Database::Writable, Application::Up)
+    });
+    is_returning || has_ready_target || (member.outage.is_none() && member[ACTIVE].database == Database::Unknown)
 }
 
 /// Returns what the member's own parts say about a region.

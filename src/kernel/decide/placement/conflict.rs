@@ -72,7 +72,7 @@ pub(super) fn conflict(member: &ServiceState, id: RegionId, action: Action) -> O
         (_, Database::Writable) => Some(Conflict::TwoWritable),
         (_, Database::WritableStandby) => Some(Conflict::WritableStandby),
         _ if region.traffic == Traffic::Here => Some(Conflict::TrafficAtStandby),
-        _ if is_lost_with_own_writes(region) => Some(Conflict::OtherPrimaryIsLost),
+        _ if may_be_lost_with_clients(region) => Some(Conflict::OtherPrimaryIsLost),
         _ if does_rejoin_wait_for_traffic(member, region) => Some(Conflict::TrafficUnknown),
         _ => None,
     }
@@ -110,10 +110,12 @@ fn has_traffic_gone_astray(member: &ServiceState) -> bool {
     member[ACTIVE].traffic == Traffic::Elsewhere && member.is_traffic_astray()
 }
 
-/// True if a second primary is down, and no record shows whether its writes were the clients'.
-fn is_lost_with_own_writes(region: Region) -> bool {
+/// True if a second primary is down, and no record shows whether it had the clients. It has writes of its own, or nobody
+/// has written to the active one either.
+fn may_be_lost_with_clients(region: Region) -> bool {
     (region.database, region.traffic) == (Database::Down, Traffic::Unobserved)
-        && (region.succession, region.data, region.extra) == (Succession::Current, Data::Service, Writes::BeyondRpo)
+        && (region.succession, region.data) == (Succession::Current, Data::Service)
+        && (region.extra == Writes::BeyondRpo || region.is_lost_primary)
 }
 
 /// True if the region would be made a standby, if only it were known to have no clients. While a run lasts, that run waits

@@ -201,9 +201,10 @@ pub(super) fn may_replace(member: &ServiceState, current: Move, other: Choice) -
         let needs_nobody = member[ACTIVE].database.can_serve() || member.is_fenced_by_daemon();
         return needs_nobody && other.is_affordable() && member.has_clients(ACTIVE);
     }
-    // What has stopped a step is likely to stop it in a third region too, so that is tried last. A promoted target is
-    // given up only for one within the RPO, because it may yet finish the move.
-    let is_worth_trying = is_lost || (current.progress == MoveProgress::Overdue && member.router == Router::Works);
+    // What has stopped a step is likely to stop it in a third region too, so that is tried last, and once. A promoted
+    // target is given up only for one within the RPO, because it may yet finish the move.
+    let is_untried = member.router == Router::Works && !member[other.region].was_tried;
+    let is_worth_trying = is_lost || (current.progress == MoveProgress::Overdue && is_untried);
     is_worth_trying && (other.is_affordable() || (is_lost && current.stage < MoveStage::Promoted))
 }
 

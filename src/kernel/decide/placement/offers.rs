@@ -34,6 +34,9 @@ pub(crate) struct Circumstances {
     pub(crate) is_active_likely_to_fail: bool,
     /// True if the active database is silent behind a fence that does not hide it. It may only be restarting.
     pub(crate) is_active_silent: bool,
+    /// True if a move that was given up has left a process stopped in the active region: it still runs in another, or its
+    /// start is pending.
+    pub(crate) is_process_displaced: bool,
 }
 
 /// What comes before the order of the decision.
@@ -133,10 +136,18 @@ fn is_advisable(member: &ServiceState, circumstances: Circumstances, choice: Cho
         && member[choice.region].succession != Succession::Current
         && !member.has_clients(choice.region)
         && (choice.obstacle, choice.loss) == (Some(Obstacle::Application), Writes::Unknown);
+    // The application has not been started, so nothing shows that the writes of its database must be given up.
+    let is_needless_loss = circumstances.is_process_displaced
+        && member[ACTIVE].database == Database::Writable
+        && member.current_move().is_none()
+        && choice.region != ACTIVE
+        && choice.loss > Writes::WithinRpo
+        && !member.has_clients(choice.region);
     let has_no_database = choice.region == ACTIVE && circumstances.is_active_silent;
     // The move would only stop the application where it can still be started.
     let has_no_machines = member[choice.region].is_silent() && member[ACTIVE].machines == Machines::Answer;
-    choice.is_offered() && !is_left_to_run && is_harmless && !is_gamble && !has_no_database && !has_no_machines
+    let is_useless = is_gamble || is_needless_loss || has_no_database || has_no_machines;
+    choice.is_offered() && !is_left_to_run && is_harmless && !is_useless
 }
 
 /// Judges a choice while the active database has lost data that another region still has.

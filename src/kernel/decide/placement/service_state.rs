@@ -62,6 +62,9 @@ pub(crate) struct Region {
     pub(crate) traffic: Traffic,
     /// True if its log shows that clients are writing there.
     pub(crate) is_in_use: bool,
+    /// True if it was lost as a second primary, and the active region has taken no writes since. Where no name shows the
+    /// clients, they may have been here.
+    pub(crate) is_lost_primary: bool,
     /// The clients' writes that the active region has and this one lacks.
     pub(crate) lacks: Writes,
     /// The clients' writes that this region has and the active one lacks. Those that were given up do not count.
@@ -393,6 +396,7 @@ impl Region {
             fitness: Fitness::Ready,
             traffic,
             is_in_use: false,
+            is_lost_primary: false,
             lacks: Writes::None,
             extra: Writes::None,
             succession: Succession::Current,

@@ -7,7 +7,7 @@ use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
 use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::observe::fences::{fencing_move, is_held_by_restart};
-use crate::decide::placement::observe::parts::lacks_process;
+use crate::decide::placement::observe::parts::{is_start_pending, lacks_process};
 use crate::decide::placement::service_state::{Database, Traffic};
 use crate::decide::regions::stored::{Direction, last_run_end, store_roles, wake_at};
 use crate::journal::state::run::RunLedger;
@@ -133,9 +133,8 @@ fn begun_move<'i>(inputs: Inputs<'i>, direction: Direction<'_>) -> Option<&'i Ru
 /// True if a move may have stopped workloads in the direction's `from` or started them in its place, and nothing has
 /// started them there since.
 pub(crate) fn has_stopped_workloads(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {
-    let (ledger, region) = (inputs.ledger, &direction.pair.from);
-    let mut pending = ledger.resizes.get(direction.service()).into_iter().flatten();
-    pending.any(|resize| resize.sizing == Start.in_region(region))
+    let region = &direction.pair.from;
+    is_start_pending(inputs, direction)
         || begun_move(inputs, direction).is_some_and(|run| {
             run.may_have_resized(&Stop.in_region(region)) || run.may_have_resized(&Start.in_region(&direction.pair.to))
         })

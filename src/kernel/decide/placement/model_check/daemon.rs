@@ -525,6 +525,7 @@ impl Daemon {
             is_active_full: false,
             is_active_likely_to_fail: false,
             is_active_silent: false,
+            is_process_displaced: false,
         };
         let offered = offered_choices(&member, &for_service(&member), circumstances);
         Some(self.order()[offered.first()?.region.0])

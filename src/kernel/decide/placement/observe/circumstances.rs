@@ -4,6 +4,7 @@ use crate::decide::context::Inputs;
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::fences::{fencing_move, only_makes_read_only};
 use crate::decide::placement::observe::held_up::{is_held_up, open_steps};
+use crate::decide::placement::observe::parts::{is_start_pending, lacks_process, stopped_processes};
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::serving::serving;
 use crate::decide::placement::offers::Circumstances;
@@ -21,7 +22,14 @@ pub(crate) fn circumstances(inputs: Inputs<'_>, now: Now, assessment: &Assessmen
         is_active_likely_to_fail: is_active_likely_to_fail(inputs, now, assessment),
         is_active_silent: Observed::new(inputs, now, assessment.direction(ACTIVE)).source() == Database::Down
             && fencing_move(inputs, now, &assessment.directions).is_some_and(|(_, run)| only_makes_read_only(run)),
+        is_process_displaced: is_process_displaced(inputs, now, assessment),
     }
+}
+
+fn is_process_displaced(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> bool {
+    let first = assessment.direction(ACTIVE);
+    is_start_pending(inputs, first)
+        || (lacks_process(inputs, now, first) && stopped_processes(inputs, now, &assessment.directions).is_empty())
 }
 
 fn can_rejoin(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, id: RegionId) -> bool {

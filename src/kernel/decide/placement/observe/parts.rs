@@ -74,6 +74,12 @@ pub(crate) fn lacks_process(inputs: Inputs<'_>, now: Now, direction: Direction<'
     processes.any(|process| process.serves_clients && runs(inputs, now, service, process, region) == Truth::False)
 }
 
+/// True if the daemon is about to start the processes in the direction's `from`.
+pub(crate) fn is_start_pending(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {
+    let mut pending = inputs.ledger.resizes.get(direction.service()).into_iter().flatten();
+    pending.any(|resize| resize.sizing == Start.in_region(&direction.pair.from))
+}
+
 /// True if the target of a move has lost what the run had done there, as by a reboot: its promoted database is held, or
 /// its started process is stopped. A run repeats no step that has ended, so only a new one can finish the move.
 pub(super) fn has_target_restarted(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {

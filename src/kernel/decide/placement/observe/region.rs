@@ -9,6 +9,7 @@ use crate::decide::placement::observe::identity::data;
 use crate::decide::placement::observe::parts::{has_standby_application_failed, machines};
 use crate::decide::placement::observe::servers::{Observed, missing_databases};
 use crate::decide::placement::observe::standing::standing;
+use crate::decide::placement::observe::writers::has_source_taken_writes_since_promotion;
 use crate::decide::placement::observe::writes::{Measurement, measure};
 use crate::decide::placement::service_state::{Application, Database, Fitness, Region, Replication, Traffic};
 use crate::decide::regions::stored::{Direction, last_move};
@@ -45,6 +46,9 @@ pub(super) fn observe_region(
     let is_unlike = |own: &Direction<'_>| inputs.status.unlike_standbys.contains(&own.scenario.name);
     let mut region = Region {
         is_partly_promoted: database == Database::Writable && !observed.is_target_all_writable(),
+        is_lost_primary: database == Database::Down
+            && observed.was_target_primary()
+            && !has_source_taken_writes_since_promotion(inputs, now, direction),
         data: data(inputs, observed, direction),
         replication,
         application,

@@ -154,9 +154,10 @@ impl<'a> Watch<'a> {
     fn has_source_only_rebooted(self, progress: MoveProgress) -> bool {
         let Self { inputs, now, direction, run } = self;
         let machines_in = |region| machines(inputs, now, direction, region);
+        let has_restarted = run.replication.iter().any(|evidence| evidence.down_since.is_some())
+            || self.observed().sources().any(|source| source.restarted_at >= Some(now.mono_of(run.started)));
         let is_back = machines_in(&direction.pair.from) == Machines::Answer
-            || (run.replication.iter().any(|evidence| evidence.down_since.is_some())
-                && matches!(self.observed().source(), Database::Writable | Database::Fenced));
+            || (has_restarted && matches!(self.observed().source(), Database::Writable | Database::Fenced));
         let cannot_finish = || {
             matches!(progress, MoveProgress::Stuck | MoveProgress::Overdue | MoveProgress::TargetLost)
                 || machines_in(&direction.pair.to) == Machines::Silent
@@ -428,9 +429,19 @@ impl<'a> Watch<'a> {
     }
 
     /// Returns the time since which clients have not been served: that of the outage, or of the move's own interruption.
+    ///
+    /// Clients whom a name sends to the target before its promotion wait for the whole move. No incident says so, because
+    /// the active region is healthy.
     fn down_since(self) -> Option<WallTime> {
         let run = self.run;
-        if run.has_outage() { Some(run.outage_start) } else { run.interrupted_at() }
+        let observed = self.observed();
+        if run.has_outage() {
+            Some(run.outage_start)
+        } else if observed.target() == Database::Standby && observed.traffic(&self.direction.pair.to) == Traffic::Here {
+            Some(run.started)
+        } else {
+            run.interrupted_at()
+        }
     }
 
     /// True if a fence has taken twice its estimate. Until then, a silent server may be the fence's own effect.

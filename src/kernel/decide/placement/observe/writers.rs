@@ -8,7 +8,7 @@ use crate::decide::placement::observe::writes::STEADY_WRITES;
 use crate::decide::placement::service_state::{Database, Traffic};
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::detect::detector::Detector;
-use crate::model::{Health, Now, Role, Truth};
+use crate::model::{Health, MonoTime, Now, Role, Truth};
 
 /// The time without a write after which the active region no longer shows that it has the clients.
 const IDLE_AFTER: Duration = Duration::from_secs(60);
@@ -16,12 +16,22 @@ const IDLE_AFTER: Duration = Duration::from_secs(60);
 /// True if a database in the direction's `from` has taken writes of late, and since `to` was last a standby.
 pub(crate) fn is_source_in_use(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
     Observed::new(inputs, now, direction).pairs().any(|(source, target)| {
-        // The next attempt has found it promoted.
-        let promoted_by =
-            target.replica_at.map(|at| at + target.settings.interval.get()).filter(|_| is_primary(target));
-        let since = [promoted_by, source.last_bad].into_iter().flatten().fold(now.mono.minus(IDLE_AFTER), Ord::max);
+        let since =
+            [promoted_by(target), source.last_bad].into_iter().flatten().fold(now.mono.minus(IDLE_AFTER), Ord::max);
         source.log_history.writes_since(since).0 >= STEADY_WRITES
     })
+}
+
+/// Like [`is_source_in_use`], however long ago that was.
+pub(super) fn has_source_taken_writes_since_promotion(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    Observed::new(inputs, now, direction).pairs().any(|(source, target)| {
+        source.log_history.writes_since(promoted_by(target).unwrap_or_default()).0 >= STEADY_WRITES
+    })
+}
+
+/// Returns the time of the attempt that has found a standby promoted.
+fn promoted_by(server: &Detector) -> Option<MonoTime> {
+    server.replica_at.map(|at| at + server.settings.interval.get()).filter(|_| is_primary(server))
 }
 
 /// True if the databases in the direction's `to` have gone on taking writes after those in `from` took their last.

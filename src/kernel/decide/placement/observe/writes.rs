@@ -85,6 +85,10 @@ impl Meter<'_> {
         if self.region.succession != Succession::Current {
             return self.written_since_move();
         }
+        // The prediction starts from what a standby has received, and one that has returned empty has none of that.
+        if run.is_none() && self.observed.targets().any(has_lost_what_it_received) {
+            return Amount::Unknown;
+        }
         let scenario = scenario_of_run(self.inputs.settings, scenario, run);
         let predicted = match monitor.predicted_loss(&scenario, self.now.mono) {
             Ok(loss) => loss.map_or(Amount::None, |(loss, _)| Amount::of(loss.get())),
@@ -213,12 +217,18 @@ impl Meter<'_> {
     /// judged by itself: a cache that is down says nothing about the standby of a database that has just restarted.
     fn may_be_promoted_unseen(&self, source: &Detector, target: &Detector) -> bool {
         let is_seen = target.health() == Some(Health::Up) && target.has_current_facts(self.now.mono);
+        // The fence of a shared database is recorded only for the member whose run has sent it.
+        let is_fenced_by_move = |member: Direction<'_>| {
+            self.inputs.ledger.roles.get(member.service()).is_some_and(|roles| roles.fenced_by.is_some())
+                && (member.index == self.direction.index
+                    || self.inputs.decider.units().shares_database(member.service(), self.direction.service()))
+        };
         !self.region.database.answers()
             && !is_seen
             && source.is_fenced()
             && matches!(self.region.traffic, Traffic::Here | Traffic::Unknown)
             && self.observed.source() == Database::Fenced
-            && self.inputs.ledger.roles.get(self.direction.service()).is_none_or(|roles| roles.fenced_by.is_none())
+            && !self.direction.sharing(self.inputs.settings, self.inputs).chain([self.direction]).any(is_fenced_by_move)
             && self
                 .inputs
                 .ledger
@@ -314,6 +324,15 @@ impl Meter<'_> {
         };
         self.region.database == Database::Writable && self.observed.targets().any(is_written_to)
     }
+}
+
+/// True for a former standby that has become a primary with less of the log than it had received.
+fn has_lost_what_it_received(server: &Detector) -> bool {
+    let promoted_at = server.facts.as_ref().and_then(|facts| facts.promoted_at);
+    server.role() == Some(Role::Primary)
+        && promoted_at
+            .zip(server.received.as_ref())
+            .is_some_and(|(promoted_at, received)| promoted_at < received.proven())
 }
 
 /// Returns what a primary has written since another server left its log.
