@@ -57,6 +57,9 @@ pub(crate) fn offered_choices(
     let precedence = precedence(circumstances);
     let mut choices = decision.choices.clone();
     choices.retain(|choice| is_advisable(member, circumstances, *choice));
+    if member[ACTIVE].database == Database::Down {
+        choices.sort_by_key(|choice| !is_worth_trying_first(member, *choice));
+    }
     let is_no_worse = |choice: Choice| choice.obstacle.is_none() && decision.choice(ACTIVE).loss == Writes::Unknown;
     choices.sort_by_key(|choice| match precedence {
         Precedence::None => false,
@@ -97,6 +100,13 @@ pub(crate) fn is_stay_contested(member: &ServiceState) -> bool {
         || member.current_move().is_some()
         || member.repair().is_some()
         || member.others().any(competes)
+}
+
+/// True for a choice within the RPO, also if its health check fails. That may be for want of the primary. If the region
+/// turns out not to serve, the other choices are still open, while writes that were given up for one of those are gone.
+fn is_worth_trying_first(member: &ServiceState, choice: Choice) -> bool {
+    let is_only_unchecked = choice.obstacle == Some(Obstacle::Application) && !member[choice.region].was_tried;
+    choice.loss <= Writes::WithinRpo && (choice.obstacle.is_none() || is_only_unchecked)
 }
 
 fn has_copy_ahead(member: &ServiceState) -> bool {

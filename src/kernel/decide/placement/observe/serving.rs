@@ -34,7 +34,8 @@ pub(crate) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
         // A finished move has left this primary, and the record was set back to it since. It lacks all that the
         // customers have written after that move, so to keep it may cost far more than to leave it again.
         let pending = assessment.direction(other_primary).pending(inputs.ledger);
-        if member[other_primary].succession == Succession::Replaced
+        // That does not hold once the active database has lost those writes too.
+        if (member[other_primary].succession, member[other_primary].data) == (Succession::Replaced, Data::Service)
             && pending.is_some_and(|pending| pending.reason == PendingReason::WasActive || pending.failover.is_some())
             && is_primary(&ACTIVE)
         {

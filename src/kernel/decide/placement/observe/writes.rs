@@ -196,8 +196,10 @@ impl Meter<'_> {
         }
         let Some(promoted_by) = target.log_history.first_observed().max(target.replica_at) else { return Amount::None };
         let had_writers = |server: &Detector| server.log_history.writes_between(promoted_by, started) >= STEADY_WRITES;
-        // While the old primary went on too, the writers of this one may have been a test.
-        if had_writers(target) && !had_writers(source) {
+        // While the old primary went on too, the writers of this one may have been a test. But a name that led here shows
+        // that they were clients: those of the old primary had only cached it.
+        let had_name = self.region.traffic == Traffic::Here && self.observed.names().led_elsewhere_at() < Some(started);
+        if had_writers(target) && (had_name || !had_writers(source)) {
             self.written_after_promotion_by_hand(source, target)
         } else {
             Amount::None
