@@ -176,8 +176,8 @@ pub(crate) fn lateness_subject(
     });
     let advice = match inputs.ledger.paused {
         Some(_) => Advice(vec![Suggestion::EndPause]),
-        // The first command would order the return that is under way, and the next would undo it.
-        None if run.is_reinstatement() && timing.delay.pace == Pace::WithinEstimate => Advice::default(),
+        // The first command would end a run that is getting on, or order it again.
+        None if timing.delay.pace == Pace::WithinEstimate => Advice::default(),
         None => alternatives(inputs, now, run),
     };
     if let Some(step) = step.filter(|_| run.is_reprotect()) {

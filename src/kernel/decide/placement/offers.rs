@@ -57,9 +57,6 @@ pub(crate) fn offered_choices(
     let precedence = precedence(circumstances);
     let mut choices = decision.choices.clone();
     choices.retain(|choice| is_advisable(member, circumstances, *choice));
-    if member[ACTIVE].database == Database::Down {
-        choices.sort_by_key(|choice| !is_worth_trying_first(member, *choice));
-    }
     let is_no_worse = |choice: Choice| choice.obstacle.is_none() && decision.choice(ACTIVE).loss == Writes::Unknown;
     choices.sort_by_key(|choice| match precedence {
         Precedence::None => false,
@@ -102,13 +99,6 @@ pub(crate) fn is_stay_contested(member: &ServiceState) -> bool {
         || member.others().any(competes)
 }
 
-/// True for a choice within the RPO, also if its health check fails. That may be for want of the primary. If the region
-/// turns out not to serve, the other choices are still open, while writes that were given up for one of those are gone.
-fn is_worth_trying_first(member: &ServiceState, choice: Choice) -> bool {
-    let is_only_unchecked = choice.obstacle == Some(Obstacle::Application) && !member[choice.region].was_tried;
-    choice.loss <= Writes::WithinRpo && (choice.obstacle.is_none() || is_only_unchecked)
-}
-
 fn has_copy_ahead(member: &ServiceState) -> bool {
     member.others().any(|id| member[id].data == Data::AheadOfActive)
 }
@@ -138,7 +128,13 @@ fn is_advisable(member: &ServiceState, circumstances: Circumstances, choice: Cho
         let is_idle_stay = (choice.region, choice.obstacle) == (ACTIVE, Some(Obstacle::Application))
             && (current.stage, current.is_ending) == (MoveStage::Preparing, false)
             && member.others().all(|id| member[id].traffic != Traffic::Here);
-        is_remedy || is_futile_stay || is_idle_stay || (choice.region != ACTIVE && (has_own_commands || is_finishing))
+        // A move has been given up in both regions. The pages would send people from one to the other, and back.
+        let is_circular = member[choice.region].was_tried
+            && member[current.to].was_tried
+            && member[current.to].database.answers()
+            && !current.is_ending;
+        let is_needless_move = choice.region != ACTIVE && (has_own_commands || is_finishing || is_circular);
+        is_remedy || is_futile_stay || is_idle_stay || is_needless_move
     });
     let is_harmless = !has_copy_ahead(member) || is_harmless_beside_copy(member, circumstances, choice);
     // It would give up what a working database has, for a former primary whose application is not known to work either.
@@ -149,7 +145,7 @@ fn is_advisable(member: &ServiceState, circumstances: Circumstances, choice: Cho
     // The application has not been started, so nothing shows that the writes of its database must be given up.
     let is_needless_loss = circumstances.is_process_displaced
         && member[ACTIVE].database == Database::Writable
-        && member.current_move().is_none()
+        && member.run.is_none()
         && choice.region != ACTIVE
         && choice.loss > Writes::WithinRpo
         && !member.has_clients(choice.region);

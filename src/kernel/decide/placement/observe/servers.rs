@@ -218,6 +218,11 @@ impl<'a> Observed<'a> {
         }
     }
 
+    /// True if a database in `from` was seen to return with less than it had.
+    pub(super) fn has_source_gone_back(self) -> bool {
+        self.sources().any(|source| source.setback.is_some())
+    }
+
     /// True if a database in `from` is down, or cannot be observed any more.
     pub(super) fn is_source_lost(self) -> bool {
         self.sources().any(|source| matches!(source.health(), Some(Health::Down | Health::Unknown)))

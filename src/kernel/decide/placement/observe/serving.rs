@@ -35,7 +35,10 @@ pub(crate) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
         // customers have written after that move, so to keep it may cost far more than to leave it again.
         let pending = assessment.direction(other_primary).pending(inputs.ledger);
         // That does not hold once the active database has lost those writes too.
-        if (member[other_primary].succession, member[other_primary].data) == (Succession::Replaced, Data::Service)
+        let has_active_gone_back = member[other_primary].data == Data::AheadOfActive
+            || Observed::new(inputs, now, assessment.direction(ACTIVE)).has_source_gone_back();
+        if member[other_primary].succession == Succession::Replaced
+            && !has_active_gone_back
             && pending.is_some_and(|pending| pending.reason == PendingReason::WasActive || pending.failover.is_some())
             && is_primary(&ACTIVE)
         {

@@ -290,6 +290,10 @@ impl Meter<'_> {
         let Some(seen) = self.direction.pending(self.inputs.ledger).and_then(|pending| pending.served_since) else {
             return Amount::None;
         };
+        // The active server has gone backwards, and may also lack what this one had passed on to it.
+        if self.observed.has_source_gone_back() {
+            return Amount::Unknown;
+        }
         let unnoticed = self.observed.names().probes().map(|probe| probe.settings.interval.get()).max();
         let since = self.now.mono_of(seen).minus(unnoticed.unwrap_or_default());
         // The clients may have been sent back while the server was out of reach, long before it was seen to take writes.
