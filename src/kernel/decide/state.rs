@@ -61,12 +61,6 @@ impl Default for ScenarioState {
 }
 
 impl ScenarioState {
-    /// True if every observation must trigger an evaluation. That includes an unknown condition: a renewed vote or a
-    /// responding anchor changes no vote but may resolve it.
-    pub(crate) fn needs_every_observation(&self) -> bool {
-        self.truth != Truth::False
-    }
-
     /// Applies the condition's current value.
     pub(crate) fn confirm(&mut self, now: MonoTime, Outage { truth, lacks_quorum }: Outage) {
         if std::mem::replace(&mut self.lacks_quorum, lacks_quorum) && !lacks_quorum {

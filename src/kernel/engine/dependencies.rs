@@ -11,15 +11,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::detect::monitor::Monitor;
+use crate::engine::readers::probes_read_by;
 use crate::model::indexes::ScenarioIndex;
-use crate::model::{Condition, ExpectedState, Health, MonoTime, ProbeName, ServiceName, Settings};
+use crate::model::{ExpectedState, Health, MonoTime, ProbeName, ServiceName, Settings};
 use crate::plan::Parts;
 
 /// The scenarios that an evaluation covers. Each variant includes those before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Scope {
-    /// The unsettled scenarios, after a renewed vote or the outcome of a call.
+    /// The unsettled scenarios of the units whose probes have repeated their results.
     #[default]
+    Reported,
+    /// All unsettled scenarios, after a record in the journal, a ballot or the outcome of a call.
     Unsettled,
     /// All but the idle scenarios whose verdicts are unchanged, after a changed vote or a timer.
     Affected,
@@ -101,15 +104,11 @@ impl Dependencies {
 fn services_with_regions(settings: &Settings) -> BTreeMap<&ServiceName, (Vec<ScenarioIndex>, BTreeSet<ProbeName>)> {
     let (parts, mut services) = (Parts::new(settings), BTreeMap::<_, (Vec<_>, BTreeSet<_>)>::new());
     for (index, scenario) in ScenarioIndex::enumerate(&settings.scenarios) {
-        let Some(pair) = &scenario.regions else { continue };
-        let (directions, probes) = services.entry(&scenario.service).or_default();
-        directions.push(index);
-        let conditions =
-            scenario.requires.iter().chain(&scenario.unless).chain(&pair.reprotect_when).chain([&scenario.when]);
-        probes.extend(conditions.flat_map(Condition::subjects).map(|subject| subject.probe.clone()));
-        probes.extend(
-            scenario.replication.iter().map(|pair| &pair.standby).chain(parts.probes_of(&scenario.service)).cloned(),
-        );
+        if scenario.regions.is_some() {
+            let (directions, probes) = services.entry(&scenario.service).or_default();
+            directions.push(index);
+            probes.extend(probes_read_by(scenario, &parts));
+        }
     }
     services
 }

@@ -7,7 +7,6 @@ use crate::decide::incident::{close_incident, close_orphans};
 use crate::decide::one_way::location::serving_since;
 use crate::decide::regions::stored::{Direction, reset_removed_regions};
 use crate::decide::replication::role_sync::sync_roles;
-use crate::decide::state::ScenarioState;
 use crate::engine::Engine;
 use crate::engine::dependencies::Scope;
 use crate::engine::probe_down::report_down_probes;
@@ -47,7 +46,7 @@ impl Engine {
         self.monitor.expire_tilt(now.mono);
         // Any event may come before the tick of an expired timer, which is forgotten at the end of this evaluation.
         self.mark_affected(self.wake.is_some_and(|wake| wake <= now.mono));
-        let scope = std::mem::take(&mut self.dirty);
+        let (scope, seq) = (std::mem::take(&mut self.dirty), self.journal.ledger().seq);
         run_scheduled_switchovers(&mut self.run_context(), now);
         self.evaluate_until_stable(now, scope);
         run_scheduled_plans(&mut self.run_context(), now);
@@ -65,9 +64,23 @@ impl Engine {
         self.check_visibility(now);
         set_paces(&mut self.run_context());
         sync_roles(&mut self.decide_context());
-        self.needs_every_observation =
-            !self.runs.drivers().is_empty() || self.decider.states().iter().any(ScenarioState::needs_every_observation);
+        // A record may concern any unit, such as one that waits for another service or for a shared limit.
+        if self.journal.ledger().seq != seq {
+            self.widen_scope(Scope::Unsettled);
+        }
+        self.await_results();
         self.wake = self.earliest_wake(now.mono);
+    }
+
+    /// Determines the units for which a result needs an evaluation although it changes no verdict. They include those
+    /// whose condition is unknown, because a renewed vote or a responding anchor may resolve it.
+    pub(super) fn await_results(&mut self) {
+        let (ledger, decider) = (self.journal.ledger(), &self.decider);
+        let states = ScenarioIndex::enumerate(decider.states());
+        let in_doubt = states.filter(|(_, state)| state.truth != Truth::False).map(|(index, _)| index);
+        let runs = self.runs.drivers().iter().filter_map(|driver| ledger.runs.get(&driver.run));
+        self.readers.set_waiting(in_doubt.chain(runs.filter_map(|run| decider.scenario_index(&run.scenario))));
+        self.readers.reported.clear();
     }
 
     /// Advances the active runs. A finished run changes the guards' results, so another run may start.
@@ -100,7 +113,7 @@ impl Engine {
             }
             self.evaluate_scope(now, Scope::All);
         }
-        if scope != Scope::Unsettled || may_resize_proceed(&self.runs, self.journal.ledger(), now) {
+        if scope >= Scope::Affected || may_resize_proceed(&self.runs, self.journal.ledger(), now) {
             supervise_resizes(&mut self.run_context(), now);
         }
     }
@@ -108,10 +121,11 @@ impl Engine {
     fn is_in_scope(&self, scope: Scope, index: ScenarioIndex, scenario: &ScenarioSettings) -> bool {
         // A watcher wakes when the journal says that its side serves, without any change of a verdict.
         let is_awake_watcher = || serving_since(self.journal.ledger(), scenario).is_some();
+        let is_unsettled = !self.decider.state(index).is_settled;
         match scope {
-            _ if !self.decider.state(index).is_settled => true,
-            Scope::Unsettled => false,
-            Scope::Affected => !self.dependencies.is_idle(index) || is_awake_watcher(),
+            Scope::Reported => is_unsettled && self.readers.has_result(index),
+            Scope::Unsettled => is_unsettled,
+            Scope::Affected => is_unsettled || !self.dependencies.is_idle(index) || is_awake_watcher(),
             Scope::All => true,
         }
     }
@@ -142,7 +156,7 @@ impl Engine {
         }
         self.monitor.begin_evaluation(now.mono);
         self.decider.invalidate_caches();
-        if scope != Scope::Unsettled {
+        if scope >= Scope::Affected {
             self.dependencies.refresh(&self.monitor, now.mono);
         }
         scope
@@ -195,13 +209,13 @@ impl Engine {
             let is_idle = state.is_settled
                 && !awaits_failback
                 && (scenario.replication.is_empty() || (scenario.regions.is_some() && state.wake.is_none()));
-            self.dependencies.set_idle(index, is_idle && scope != Scope::Unsettled);
+            self.dependencies.set_idle(index, is_idle && scope >= Scope::Affected);
         }
     }
 
     /// Reports the probes that are down although no condition is met. Only a verdict or a timer makes that due.
     fn report_probes_without_incident(&mut self, now: Now, scope: Scope) {
-        if scope != Scope::Unsettled || self.wake.is_some_and(|wake| wake <= now.mono) {
+        if scope >= Scope::Affected || self.wake.is_some_and(|wake| wake <= now.mono) {
             report_down_probes(&mut self.decide_context(), now);
         }
     }

@@ -14,6 +14,7 @@ pub(crate) mod evaluate;
 mod hanging_commits;
 pub(crate) mod observe;
 mod probe_down;
+mod readers;
 pub mod recording;
 mod scenario;
 mod shared_limits;
@@ -36,6 +37,7 @@ use crate::engine::cluster::follower::{not_leading, on_store_status, replicate};
 use crate::engine::cluster::standalone::authorize_standalone;
 use crate::engine::cluster::visibility::Visibility;
 use crate::engine::dependencies::{Dependencies, Scope};
+use crate::engine::readers::Readers;
 use crate::engine::shared_limits::{SharedLimits, sharing_groups};
 use crate::event::buffer::Effects;
 use crate::event::permissions::Caller;
@@ -71,13 +73,12 @@ pub struct Engine {
     effects: Effects,
     /// The leader's ability to observe its targets.
     leader_visibility: Visibility,
-    /// True while an incident or a run needs every probe result.
-    needs_every_observation: bool,
     /// True if an ingested event still needs an evaluation.
     is_pending: bool,
     /// The scenarios that the events since the last evaluation may have changed.
     dirty: Scope,
     dependencies: Dependencies,
+    readers: Readers,
     scenario_evaluations: u64,
     /// The last time at which the databases' lags and identities were compared with the journal.
     databases_visited_at: Option<MonoTime>,
@@ -109,7 +110,7 @@ impl Engine {
             effects: Effects::default(),
             settings,
             leader_visibility: Visibility::Never,
-            needs_every_observation: true,
+            readers: Readers::default(),
             is_pending: false,
             dirty: Scope::All,
             scenario_evaluations: 0,
@@ -148,7 +149,10 @@ impl Engine {
     /// the resources that actions change.
     fn index_resources(&mut self) {
         let shared = Units::new(&self.settings, &|spec, parameters| self.runs.facts().touches(spec, parameters));
+        self.readers = Readers::new(&self.settings, &self.monitor, self.decider.parts(), &shared);
         self.decider.set_units(shared);
+        self.await_results();
+        self.widen_scope(Scope::Unsettled);
         let raised = self.runs.update_approval_requirements(&self.settings);
         self.decider.set_raised_approvals(raised);
     }
@@ -235,11 +239,16 @@ impl Engine {
             }
             EngineEvent::Ballot { vantage, domain, votes } => self.on_ballot(now, vantage, &domain, votes),
             EngineEvent::Tick => {
+                // The tick that ends a batch evaluates what the batch has brought.
+                if !self.is_pending {
+                    self.widen_scope(Scope::Unsettled);
+                }
                 self.mark_affected(self.wake.is_some_and(|wake| wake <= now.mono));
                 true
             }
             EngineEvent::Outcome { call, outcome, blocker } => {
                 on_outcome(&mut self.run_context(), now, call, outcome, blocker);
+                self.widen_scope(Scope::Unsettled);
                 true
             }
             EngineEvent::OperatorCommand { by, role, command: OperatorCommand::LeadWithoutCluster }
@@ -342,8 +351,12 @@ impl Engine {
     /// Widens the next evaluation if verdicts may have changed.
     fn mark_affected(&mut self, has_changed: bool) {
         if has_changed {
-            self.dirty = self.dirty.max(Scope::Affected);
+            self.widen_scope(Scope::Affected);
         }
+    }
+
+    fn widen_scope(&mut self, scope: Scope) {
+        self.dirty = self.dirty.max(scope);
     }
 
     /// Returns how often this engine has evaluated a scenario while in charge, as a measure of its work.

@@ -8,6 +8,7 @@ use crate::detect::detector::Change;
 use crate::detect::voting::quorum::PeerVote;
 use crate::detect::window::Sample;
 use crate::engine::Engine;
+use crate::engine::dependencies::Scope;
 use crate::engine::hanging_commits::track_hanging_commits;
 use crate::event::{EngineEffect, ReceivedVote};
 use crate::model::{
@@ -66,6 +67,8 @@ impl Engine {
         let is_in_doubt = self.monitor.detector_at(index).in_doubt();
         if is_in_doubt != was_in_doubt {
             set_pace(&mut self.run_context(), index);
+            // A service waits while one that it depends on is in doubt.
+            self.widen_scope(Scope::Unsettled);
             let probe = &self.settings.probes[index].name;
             if is_in_doubt && health == Health::Down && !self.settings.anchors.contains(probe) {
                 // This daemon may be isolated. Fresh anchor results must arrive before the verdict.
@@ -75,13 +78,33 @@ impl Engine {
         }
         record_precheck_result(&mut self.run_context(), index, started, health);
         self.mark_affected(change == Change::Changed);
-        change == Change::Changed || self.needs_every_observation
+        change == Change::Changed || self.is_awaited(index)
+    }
+
+    /// Notes a result that has changed no vote. Returns true if it needs an evaluation all the same.
+    fn is_awaited(&mut self, probe: usize) -> bool {
+        if !self.is_anything_waiting() {
+            return false;
+        }
+        // An anchor bears on every condition.
+        if self.monitor.is_anchor(probe) {
+            self.widen_scope(Scope::Unsettled);
+        }
+        // A step may wait for any probe, also for one that its service does not read otherwise.
+        let name = &self.settings.probes[probe].name;
+        let is_awaited_by_step = self.runs.is_awaiting(self.journal.ledger(), name);
+        self.readers.note_result(probe) || is_awaited_by_step || self.dirty >= Scope::Unsettled
+    }
+
+    fn is_anything_waiting(&self) -> bool {
+        self.readers.is_any_waiting() || !self.runs.drivers().is_empty()
     }
 
     pub(crate) fn on_peer_vote(&mut self, probe: &ProbeName, vote: PeerVote) -> bool {
         let change = self.monitor.record_peer_vote(probe, vote);
         self.mark_affected(change == Change::Changed);
-        change == Change::Changed || (change == Change::Same && self.needs_every_observation)
+        change == Change::Changed
+            || (change == Change::Same && self.monitor.index_of(probe).is_some_and(|index| self.is_awaited(index)))
     }
 
     /// Applies all votes of another vantage. Its ballots arrive in order ([`crate::BallotValidator`]), so a newer one
@@ -95,7 +118,8 @@ impl Engine {
     ) -> bool {
         let changed = self.monitor.record_ballot(now.mono, &vantage, domain, votes);
         self.mark_affected(changed);
-        changed || self.needs_every_observation
+        self.widen_scope(Scope::Unsettled);
+        changed || self.is_anything_waiting()
     }
 
     /// Feeds a probe's sample to the windows that include it. Returns true if an evaluation is needed.

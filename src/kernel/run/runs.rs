@@ -9,7 +9,8 @@ use crate::model::execution::touch::TouchIndex;
 use crate::model::indexes::StepIndex;
 use crate::model::settings::index_by_name;
 use crate::model::{
-    AdjustmentKind, CallId, MonoTime, Phase, Plan, PlanName, Purpose, RunId, ScenarioName, Settings, WallTime,
+    AdjustmentKind, CallId, MonoTime, Phase, Plan, PlanName, ProbeName, Purpose, RunId, ScenarioName, Settings,
+    WallTime,
 };
 use crate::plan::backup::BackupPlan;
 use crate::run::guards::approvers::ApprovalRequirements;
@@ -81,6 +82,11 @@ impl Runs {
             waiting: WaitingMoves::default(),
             approvals: ApprovalRequirements::default(),
         }
+    }
+
+    /// True if a precheck or a step may wait for a result of the probe.
+    pub(crate) fn is_awaiting(&mut self, ledger: &Ledger, probe: &ProbeName) -> bool {
+        self.index.update(ledger, &self.drivers).of_probe(probe).next().is_some()
     }
 
     /// Returns the times at which a timer expires.

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use crate::decide::condition::has_left_region;
 use crate::decide::replication::evidence::restore_replication;
 use crate::decide::replication::role_sync::sync_roles;
-use crate::decide::state::ScenarioState;
 use crate::detect::voting::quorum_loss::Outage;
 use crate::engine::Engine;
 use crate::engine::cluster::visibility::{VISIBILITY_TIMEOUT, Visibility};
@@ -131,7 +130,7 @@ impl Engine {
             self.monitor.retain_lag(now, scenario);
         }
         set_paces(&mut self.run_context());
-        self.needs_every_observation = self.decider.states().iter().any(ScenarioState::needs_every_observation);
+        self.await_results();
         self.wake = self.earliest_wake(now.mono);
     }
 

@@ -17,6 +17,7 @@ use crate::engine::cluster::visibility::Visibility;
 use crate::engine::dependencies::Scope;
 use crate::journal::state::ledger::IllegalRecord;
 use crate::journal::times::MonotonicTimes;
+use crate::model::indexes::ScenarioIndex;
 use crate::model::response::order::Orders;
 use crate::model::{
     IncidentId, JournalFormat, JournalRecord, Membership, MonoTime, Now, ProbeName, ScenarioName, ServiceName,
@@ -107,8 +108,9 @@ struct VolatileState {
     drill_schedule: DrillScheduler,
     #[serde(rename = "evidence")]
     budgets: Budgets,
-    #[serde(rename = "attentive")]
-    needs_every_observation: bool,
+    /// The units that the next evaluation covers, by their first scenarios. `None` if it covers more than those.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reported: Option<BTreeSet<ScenarioIndex>>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_pending: bool,
     #[serde(rename = "is_news", default)]
@@ -283,9 +285,9 @@ impl Engine {
             notification_schedule: self.notifier.schedule().clone(),
             drill_schedule: runs.drill_schedule,
             budgets: runs.budgets,
-            needs_every_observation: self.needs_every_observation,
+            reported: (self.dirty == Scope::Reported).then(|| self.readers.reported.clone()),
             is_pending: self.is_pending,
-            dirty: self.dirty != Scope::Unsettled,
+            dirty: self.dirty >= Scope::Affected,
             next_call: runs.next_call,
             wake: self.wake,
         };
@@ -349,11 +351,18 @@ impl Engine {
         engine.leader_visibility = saved.visibility;
         engine.runs.waiting = saved.waiting_moves;
         engine.databases_visited_at = saved.databases_visited_at;
-        engine.needs_every_observation = saved.needs_every_observation;
+        engine.await_results();
         engine.is_pending = saved.is_pending;
         let has_windows =
             engine.notifier.maintenance.refresh(&engine.settings, engine.journal.ledger(), checkpoint.created_at);
-        engine.dirty = if saved.dirty || has_windows { Scope::All } else { Scope::Unsettled };
+        engine.dirty = match saved.reported {
+            _ if saved.dirty || has_windows => Scope::All,
+            Some(units) => {
+                engine.readers.reported = units;
+                Scope::Reported
+            }
+            None => Scope::Unsettled,
+        };
         engine.wake = saved.wake;
         Ok(engine)
     }

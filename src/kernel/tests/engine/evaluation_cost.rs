@@ -41,6 +41,21 @@ fn evaluations_do_not_grow_with_unrelated_scenarios() {
 }
 
 #[test]
+fn repeated_result_evaluates_only_the_service_that_waits_for_it() {
+    let mut harness = region_of(&["a", "b", "c"], Mode::Approve);
+    harness.fail_probes(&["a", "b"]);
+    harness.run_for(20);
+    let mut evaluations = |probe: &str, observation| {
+        let (before, started) = (harness.engine.scenario_evaluations(), harness.now.mono);
+        harness.send_event(EngineEvent::Probed { probe: probe.into(), started, observation });
+        harness.engine.scenario_evaluations() - before
+    };
+    assert_eq!(evaluations("c", up()), 0);
+    assert_eq!(evaluations("a", failing_probe()), 1);
+    assert_eq!(evaluations("b", failing_probe()), 1);
+}
+
+#[test]
 fn changed_verdict_evaluates_its_own_scenario() {
     let mut harness = Harness::settled(with_other_services(3));
     harness.set_observation("other-1", failing_probe());
