@@ -69,7 +69,13 @@ pub(crate) fn offered_choices(
     let restart = restart.or(needs_restart.filter(|_| choices.is_empty()).map(|current| current.to));
     let restart = restart.map(|target| Choice { obstacle: None, ..decision.choice(target) });
     let has_command = |choice: &Choice| choice.region != ACTIVE || way_to_stay(member, circumstances).is_some();
-    restart.into_iter().chain(choices).filter(has_command).collect()
+    let mut offered: Vec<Choice> = restart.into_iter().chain(choices).filter(has_command).collect();
+    // The page recommends none of them, but people take the first. An obstacle may pass, and a loss never does.
+    if needs_comparison(&offered, circumstances) {
+        let by_amount = |choice: &Choice| (choice.loss == Writes::BeyondRpo).then_some(member[choice.region].rank);
+        offered.sort_by_key(|choice| (choice.loss, by_amount(choice)));
+    }
+    offered
 }
 
 /// The command that keeps the service in its active region.

@@ -7,7 +7,7 @@ use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::service_state::{Traffic, Writes};
 use crate::decide::regions::stored::{Direction, store_roles};
 use crate::model::response::service_roles::SharedMove;
-use crate::model::{EffectKind, Now, ServiceRoles, Settings};
+use crate::model::{EffectKind, HumanDuration, Now, ServiceRoles, Settings};
 use crate::run::context::RunContext;
 use crate::run::placement::reinstate::{Reinstatement, has_stopped_workloads};
 
@@ -17,18 +17,21 @@ pub(crate) fn departing_members<'a>(
     inputs: Inputs<'_>,
     assessment: &Assessment<'_>,
     direction: Direction<'a>,
+    allowed_loss: Option<HumanDuration>,
 ) -> Vec<Direction<'a>> {
     let Some(region) = assessment.target_of(direction) else { return Vec::new() };
     let (unit, place) = (&assessment.unit, assessment.member.unit_regions[region.0]);
+    // The operator was shown only what the chosen service's databases lose. One who accepts a loss there also accepts
+    // what the RPO allows in the others. A member that went on would end the return of all.
+    let affordable = if allowed_loss.is_some() { Writes::WithinRpo } else { Writes::None };
     let has_departed = |other: &Direction<'_>| {
         let member = unit.ids.get(other.service()).map(|id| unit.situation.member(*id));
         let Some(target) = member.and_then(|member| Some(member[member.region_at(place)?])) else { return false };
         let has_left = other.active_move(inputs.ledger).is_some() || has_stopped_workloads(inputs, *other);
-        // The operator was shown only what the chosen service's databases lose.
         if inputs.decider.units().covers(direction.service(), other.service()) {
             has_left || target.traffic == Traffic::Here
         } else {
-            has_left && target.extra == Writes::None
+            has_left && target.extra <= affordable
         }
     };
     direction.moving_along(settings, inputs).into_iter().filter(has_departed).collect()

@@ -11,6 +11,7 @@ use crate::decide::placement::observe::writers::{
 use crate::decide::placement::offers::Serving;
 use crate::decide::placement::service_state::{ACTIVE, Clients, Data, Database, RegionId, Succession, Traffic, Writes};
 use crate::decide::regions::stored::{Direction, last_move};
+use crate::journal::state::run::RunLedger;
 use crate::model::Now;
 use crate::model::response::service_roles::PendingReason;
 
@@ -90,11 +91,13 @@ pub(crate) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
     if member.outage.is_some() || !is_primary(&ACTIVE) || member[ACTIVE].traffic == Traffic::Elsewhere {
         return Serving::Nowhere;
     }
-    if let Some(fuller) = member.others().find(|id| member[*id].data == Data::AheadOfActive) {
+    // Of several copies, the page would offer the best.
+    let mut by_preference = assessment.decision.choices.iter().map(|choice| choice.region);
+    if let Some(fuller) = by_preference.find(|id| member[*id].data == Data::AheadOfActive) {
         return match lost_data(inputs, now, assessment.direction(fuller)) {
             LostData::OfCache => Serving::From(ACTIVE),
             LostData::Unclear => Serving::Probably(ACTIVE),
-            LostData::OfMainDatabase if was_passed_over(inputs, assessment.direction(fuller)) => {
+            LostData::OfMainDatabase if was_passed_over(inputs, now, assessment.direction(fuller)) => {
                 Serving::Probably(ACTIVE)
             }
             LostData::OfMainDatabase if would_other_member_pay(assessment, fuller) => Serving::Probably(ACTIVE),
@@ -135,7 +138,21 @@ fn would_other_member_pay(assessment: &Assessment<'_>, fuller: RegionId) -> bool
 }
 
 /// True if a person has accepted a loss to run in the direction's `from`, and `to` has not followed it since.
-fn was_passed_over(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {
-    direction.pending(inputs.ledger).is_some_and(|pending| pending.reason == PendingReason::Orphaned)
-        && last_move(inputs, direction).is_some_and(|run| run.purpose.allowed_loss().is_some())
+fn was_passed_over(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    let has_moved = direction.pending(inputs.ledger).is_some_and(|pending| pending.reason == PendingReason::Orphaned)
+        && last_move(inputs, direction).is_some_and(|run| run.purpose.allowed_loss().is_some());
+    has_moved || has_stayed_at_loss(inputs, now, direction)
+}
+
+/// True if a person has accepted a loss to stay in the direction's `from`, and its databases have lost nothing since.
+/// Customers have written there from then on, and a move to the fuller copy would give all that up.
+fn has_stayed_at_loss(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    let went_back = Observed::new(inputs, now, direction).sources().filter_map(|source| source.setback.as_ref());
+    let went_back_at = went_back.map(|setback| now.wall_of(setback.at)).max();
+    let is_stay_at_loss = |run: &RunLedger| run.is_reinstatement() && run.purpose.allowed_loss().is_some();
+    // An order from before a move or a rejoin was about other copies.
+    let is_decisive = |run: &RunLedger| is_stay_at_loss(run) || run.has_moved_roles || run.is_reprotect();
+    let mut runs = inputs.ledger.runs.newest(None).take_while(|run| Some(run.started) > went_back_at);
+    runs.find(|run| run.service == *direction.service() && run.abort.is_none() && is_decisive(run))
+        .is_some_and(|run| is_stay_at_loss(&run))
 }

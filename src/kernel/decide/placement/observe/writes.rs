@@ -15,6 +15,7 @@ use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::{
     check_lineage, has_lost_log_of, may_have_returned_with_less, was_emptied_beside,
 };
+use crate::detect::replication::setback::SetbackKind;
 use crate::journal::state::run::RunLedger;
 use crate::model::response::service_roles::PendingReason;
 use crate::model::{EffectKind, Health, MonoTime, Now, Role, Symptom};
@@ -332,13 +333,18 @@ impl Meter<'_> {
     }
 }
 
-/// True for a former standby that has become a primary with less of the log than it had received.
+/// True for a former standby that has become a primary with less of the log than it had received, or has lost its data
+/// since.
 fn has_lost_what_it_received(server: &Detector) -> bool {
     let promoted_at = server.facts.as_ref().and_then(|facts| facts.promoted_at);
-    server.role() == Some(Role::Primary)
-        && promoted_at
-            .zip(server.received.as_ref())
-            .is_some_and(|(promoted_at, received)| promoted_at < received.proven())
+    let has_less = promoted_at
+        .zip(server.received.as_ref())
+        .is_some_and(|(promoted_at, received)| promoted_at < received.proven());
+    let was_replaced = server
+        .setback
+        .as_ref()
+        .is_some_and(|setback| setback.kind == SetbackKind::Replaced && Some(setback.at) > server.replica_at);
+    server.role() == Some(Role::Primary) && (has_less || was_replaced)
 }
 
 /// Returns what a primary has written since another server left its log.

@@ -72,7 +72,8 @@ pub(crate) fn reinstate(
     let run = choose_run(inputs, now, &assessment)
         .ok_or_else(|| Refusal::new(MoveRefusal::NoPromotingPlan { service, region }))?;
     let left = assessment.directions.iter().find(|direction| direction.pair.to == run.leaves);
-    let members = left.map_or_else(Vec::new, |left| departing_members(cx.settings, inputs, &assessment, *left));
+    let members =
+        left.map_or_else(Vec::new, |left| departing_members(cx.settings, inputs, &assessment, *left, allowed_loss));
     let recalls = left.map_or_else(Vec::new, |left| recalls_of_others(cx.settings, inputs, now, *left, &members));
     let change = plan_change(cx.decider, cx.runs, first.scenario, &run.plan);
     if let Some(agreed) = with_smaller_loss(cx, now, by, &change, command)
