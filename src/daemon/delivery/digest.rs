@@ -57,6 +57,7 @@ fn group_key(notice: &Notice) -> Option<(&RegionName, NoticeKind, Importance)> {
             | NoticeKind::Escalated
             | NoticeKind::Unanswered
             | NoticeKind::RunParked
+            | NoticeKind::RunOverdue
             | NoticeKind::Holding
             | NoticeKind::WouldAct
             | NoticeKind::RunStarted
@@ -209,6 +210,9 @@ fn regional_digest(items: &[&OutboxItem], region: &RegionName, kind: NoticeKind,
         NoticeKind::Escalated => format!("{region}: {count} incidents are escalated{severity_suffix}"),
         NoticeKind::Unanswered => format!("{region}: {count} incidents are NOT ACKNOWLEDGED{severity_suffix}"),
         NoticeKind::RunParked => format!("{region}: {count} runs are stopped and need you{severity_suffix}"),
+        NoticeKind::RunOverdue => {
+            format!("{region}: {count} {noun} are down, and their runs are late{severity_suffix}")
+        }
         NoticeKind::RunStarted => format!("{region}: {count} failovers have begun{severity_suffix}"),
         NoticeKind::RunRecovered => format!("{region}: {count} services are back{severity_suffix}"),
         NoticeKind::RunEnded => format!("{region}: {count} runs have ended{severity_suffix}"),

@@ -81,6 +81,7 @@ impl RegionFact<'_> {
 pub(crate) enum Addition<'a> {
     OthersAreDown(&'a [&'a str]),
     OthersMayBeDown,
+    OthersMayBeLate,
     OthersFollow,
     OthersMayHaveSome,
     WasTheLast,
@@ -91,6 +92,7 @@ impl Addition<'_> {
         let sentence = match self {
             Self::OthersAreDown(services) => &format!("Also down: {}", list_names(services.iter().copied())),
             Self::OthersMayBeDown => "Other services may be down too: `failoverd services`",
+            Self::OthersMayBeLate => "Other services may be late at the same step: `failoverd services`",
             Self::OthersFollow => "The other services are reported together",
             Self::OthersMayHaveSome => "Other services may have some too: `failoverd services`",
             Self::WasTheLast => "It was the last that this alert waited for",

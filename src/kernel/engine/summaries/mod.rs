@@ -7,6 +7,7 @@
 //! Nothing here is stored: after a restart, a summary may be repeated, or cover only the rest.
 
 mod fencing;
+mod late;
 mod notices;
 mod outage;
 mod planned;
@@ -14,6 +15,7 @@ mod reminders;
 mod returned;
 
 use self::fencing::Fences;
+use self::late::LateRuns;
 use self::notices::{Inputs, muted};
 use self::outage::Outages;
 use self::planned::PlannedRuns;
@@ -22,7 +24,7 @@ use self::returned::Returns;
 use crate::decide::placement::alert_state::is_reminder;
 use crate::decide::regions::stored::only_lost_standby;
 use crate::journal::state::ledger::Ledger;
-use crate::model::{AlertCause, Notice, Now, Settings};
+use crate::model::{AlertCause, Importance, Notice, NoticeKind, Now, Settings};
 use crate::report::protection::{Protection, Reason};
 
 /// The summaries that are being collected.
@@ -34,6 +36,7 @@ pub struct Summaries {
     fences: Fences,
     planned: PlannedRuns,
     reminders: Reminders,
+    late: LateRuns,
 }
 
 impl Summaries {
@@ -49,13 +52,18 @@ impl Summaries {
         if is_public {
             return vec![notice];
         }
+        let run = notice.run.as_ref().and_then(|id| ledger.runs.get(id));
+        let is_late =
+            (notice.kind, notice.importance) == (NoticeKind::RunOverdue, Importance::Page) && !is_reminder(&notice);
+        if let Some(run) = run.filter(|run| is_late && !run.is_reprotect()) {
+            return vec![self.late.filter(inputs, &pair.to, run, notice)];
+        }
         if let Some(incident) = notice.incident.as_ref().and_then(|id| ledger.incidents.get(id)) {
             return self.outages.filter(inputs, incident, notice);
         }
         if is_reminder(&notice) {
             return vec![self.reminders.filter(inputs, &scenario.service, notice)];
         }
-        let run = notice.run.as_ref().and_then(|id| ledger.runs.get(id));
         let is_covered = match run {
             Some(run) if run.purpose.is_upkeep() || run.is_planned_switchover() => {
                 return vec![self.planned.filter(inputs, pair, run, notice)];
