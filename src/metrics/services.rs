@@ -26,7 +26,7 @@ fn update_states(gauges: &StatusGauges, view: &StatusView) {
         view.escalations.iter().filter(|own| own.unanswered).map(|own| &own.scenario).collect();
     for status in ServiceStatuses::of(view).all.iter().filter(|status| status.scenario.service.is_some()) {
         let (scenario, outage) = (status.scenario, status.outage);
-        let region = outage.map_or(scenario.region.as_ref().map(|region| region.as_str()), |outage| outage.region);
+        let region = outage.and_then(|outage| outage.region).or(scenario.region.as_ref().map(|region| region.as_str()));
         let labels = [status.name, region.unwrap_or_default()];
         gauges.service_down.with_label_values(&labels).set(i64::from(status.is_down()));
         gauges.service_two_primaries.with_label_values(&labels[..1]).set(i64::from(status.has_two_primaries));

@@ -11,7 +11,7 @@ use super::inputs::{Inputs, names};
 use kernel::model::time_format::{format_span, format_whole_seconds};
 use kernel::model::{Decision, DrillVerdict, HoldReason, HumanDuration, Mode, ScenarioName, WallTime};
 use kernel::report::matrix::Compliance;
-use kernel::report::outage_text::describe_holdup;
+use kernel::report::outage_text::{describe_holdup, describe_suspension, kind_of_move};
 use kernel::report::service_status::Activity;
 
 #[derive(Serialize)]
@@ -64,6 +64,12 @@ pub(super) fn in_outage(cx: &Inputs<'_>, down: &[&Service<'_>], is_asking: bool)
             let held: Vec<_> = down.iter().copied().filter(|service| service.state <= State::Blocked).collect();
             let holdup = down.iter().find_map(|service| match service.activity {
                 Activity::HeldUp(_, step) => Some(format!("{}: {}", service.name, describe_holdup(step, cx.now))),
+                Activity::Suspended(run, why) => Some(format!(
+                    "{}: its {} {}",
+                    service.name,
+                    kind_of_move(service),
+                    describe_suspension(run, why).replace('`', "")
+                )),
                 _ => None,
             });
             let note = match held.len() {

@@ -211,7 +211,7 @@ impl<'a> Service<'a> {
             Activity::Blocked => State::Blocked,
             Activity::Waiting => State::Down,
             Activity::Queued => State::Queued,
-            Activity::Moving(_) | Activity::HeldUp(..) => State::Moving,
+            Activity::Moving(_) | Activity::HeldUp(..) | Activity::Suspended(..) => State::Moving,
             Activity::Running(_) => State::Running,
             Activity::Idle if self.is_unclear => State::Unknown,
             Activity::Idle if self.has_recently_recovered(now) => State::Back,

@@ -6,6 +6,8 @@ use super::inputs::{Inputs, names};
 use kernel::model::Health;
 use kernel::model::access::display_name;
 use kernel::model::time_format::format_whole_seconds;
+use kernel::report::outage_text::kind_of_move;
+use kernel::report::service_status::Activity;
 
 /// Maximum number of warnings of one kind, and of links to events.
 const MAX_ITEMS: usize = 3;
@@ -24,7 +26,13 @@ pub(super) fn headline(cx: &Inputs<'_>) -> (Tone, String) {
         };
         let running = match down.iter().filter(|service| service.state == State::Moving).count() {
             0 => String::new(),
-            _ if down.len() == 1 => " The failover is running.".to_owned(),
+            _ if down.len() == 1 => {
+                let progress = match down[0].activity {
+                    Activity::HeldUp(..) | Activity::Suspended(..) => "held up",
+                    _ => "running",
+                };
+                format!(" The {} is {progress}.", kind_of_move(down[0]))
+            }
             count => format!(" Failing over: {count}."),
         };
         return (Tone::Bad, text + &running);

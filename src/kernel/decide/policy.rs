@@ -25,9 +25,7 @@ pub(crate) fn daemon_mode(settings: &Settings, ledger: &Ledger) -> Mode {
 /// Returns the length of the plan's critical path, using measured durations where there are enough samples and
 /// estimates otherwise.
 pub(crate) fn plan_duration(ledger: &Ledger, plan: &Plan) -> Duration {
-    critical_path_total(plan, |step| {
-        ledger.measured_p95(&plan.name, &step.name, &step.work.kind()).unwrap_or(step.estimate.get())
-    })
+    critical_path_total(plan, |step| ledger.expected_time(&plan.name, step))
 }
 
 /// Returns the latest decision time at which the plan still meets the RTO.

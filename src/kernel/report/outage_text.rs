@@ -3,8 +3,9 @@
 use crate::model::response::hold_wording::describe_hold;
 use crate::model::time_format::{format_clock, format_deadline, format_whole_seconds};
 use crate::model::{Decision, WallTime};
+use crate::report::run_schedule::Suspension;
 use crate::report::service_status::{Activity, ServiceStatus};
-use crate::report::view::StepView;
+use crate::report::view::{RunView, StepView};
 
 /// Returns one sentence, unless the customers of the service are served.
 #[doc(hidden)]
@@ -23,12 +24,34 @@ pub fn describe_holdup(step: &StepView, now: WallTime) -> String {
     format!("step {} has not succeeded in {length}{separator}{}", step.name, step.detail)
 }
 
+/// Says why a move starts no step, as the predicate of a sentence.
+#[doc(hidden)]
+pub fn describe_suspension(run: &RunView, suspension: Suspension) -> String {
+    match suspension {
+        Suspension::RunPaused => format!("is paused: `failoverd resume --run {}`", run.id),
+        Suspension::DaemonPaused => "is paused: `failoverd resume`".to_owned(),
+        Suspension::StateInDoubt => "waits while the daemon's state is in doubt: `failoverd status`".to_owned(),
+    }
+}
+
+/// Names the move of a service that is down.
+#[doc(hidden)]
+pub fn kind_of_move(service: &ServiceStatus<'_>) -> &'static str {
+    let is_planned = service.scenario.incident.is_none() && service.activity.run().is_some_and(|run| run.planned);
+    if is_planned { "switchover" } else { "failover" }
+}
+
 fn describe_activity(service: &ServiceStatus<'_>, now: WallTime) -> String {
+    if let Some(conflict) = service.conflict_of_outage() {
+        return conflict.to_owned();
+    }
     let target = service.destination().or(service.scenario.fails_over_to.as_ref().map(|region| region.as_str()));
-    let failover = target.map_or_else(|| "the failover".to_owned(), |region| format!("the failover to {region}"));
+    let kind = kind_of_move(service);
+    let failover = target.map_or_else(|| format!("the {kind}"), |region| format!("the {kind} to {region}"));
     match (service.activity, &service.scenario.decision) {
         (Activity::Moving(run) | Activity::Running(run), _) => format!("{failover} is running as {}", run.id),
         (Activity::HeldUp(_, step), _) => format!("{failover} is held up: {}", describe_holdup(step, now)),
+        (Activity::Suspended(run, suspension), _) => format!("{failover} {}", describe_suspension(run, suspension)),
         (Activity::Stopped(run), _) => format!("{failover} waits for an operator: `failoverd runs {}`", run.id),
         (_, Some(Decision::AskApproval { until })) => {
             format!("{failover} waits for an approval until {}", format_deadline(now, *until))

@@ -8,6 +8,7 @@ use crate::model::{
     Alert, AlertCause, AlertKey, AlertStatus, Importance, MonoTime, Notice, NoticeKind, Now, Readiness, ServiceName,
     text,
 };
+use crate::report::service_status::ServiceStatuses;
 use crate::report::view::{PlanReadinessView, ScenarioView, StatusView, UnreadyPlan};
 use crate::wording::list_names;
 use crate::wording::names::plan_phrase;
@@ -30,17 +31,24 @@ const MAX_KEY_SERVICES: usize = 3;
 
 impl StatusView {
     /// Returns the protection as it is announced. That a service which is down could be failed over is no news, and
-    /// "protected" would read as "all is well", so it counts as in a run.
+    /// "protected" would read as "all is well", so it counts as in a run. So does any service with several regions that
+    /// is down: the pages about its outage say what is in the way, and "unprotected" would read as "it still works".
     #[doc(hidden)]
     pub fn protection_to_announce(&self) -> Cow<'_, [Protection]> {
         let mut protections = Cow::Borrowed(self.protection.as_slice());
+        let in_outage = || Unprotected { reason: Reason::RunActive, detail: String::new() };
         let outages = self.scenarios.iter().filter(|view| view.incident.is_some() && view.recovered.is_none());
         for service in outages.filter_map(|view| view.service.as_ref()) {
             if let Ok(index) = protections.binary_search_by(|entry| entry.service.cmp(service))
                 && protections[index].unprotected.is_none()
             {
-                let in_outage = Unprotected { reason: Reason::RunActive, detail: String::new() };
-                protections.to_mut()[index].unprotected = Some(in_outage);
+                protections.to_mut()[index].unprotected = Some(in_outage());
+            }
+        }
+        let statuses = ServiceStatuses::of(self);
+        for service in statuses.down().filter_map(|service| Some(&service.placement?.service)) {
+            if let Ok(index) = protections.binary_search_by(|entry| entry.service.cmp(service)) {
+                protections.to_mut()[index].unprotected = Some(in_outage());
             }
         }
         protections

@@ -47,17 +47,44 @@ pub fn is_stopped(run: &RunView) -> bool {
     run.steps.iter().any(|step| needs_operator(run, step))
 }
 
-/// Returns the step that holds a recovery up although it waits for no operator: it has only met errors for a minute, or
-/// has overrun its estimate by as much. Its estimate then says nothing about its end, so no time is promised.
+/// The reason that a run starts no step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[doc(hidden)]
-pub fn holding_step(run: &RunView, now: WallTime) -> Option<&StepView> {
+pub enum Suspension {
+    RunPaused,
+    DaemonPaused,
+    StateInDoubt,
+}
+
+impl Suspension {
+    /// Returns the one that applies to all runs.
+    pub(crate) fn of_daemon(is_paused: bool, is_in_doubt: bool) -> Option<Self> {
+        is_in_doubt.then_some(Self::StateInDoubt).or(is_paused.then_some(Self::DaemonPaused))
+    }
+}
+
+/// What holds a recovery up although no step asks for an operator. The estimates then say nothing about its end, so no time
+/// is promised.
+pub(crate) enum Holdup<'a> {
+    Suspension(Suspension),
+    /// It has only met errors for a minute, or has overrun its estimate by as much.
+    Step(&'a StepView),
+}
+
+pub(crate) fn holdup(run: &RunView, of_daemon: Option<Suspension>, now: WallTime) -> Option<Holdup<'_>> {
+    if run.ended.is_some() || run.recovered.is_some() {
+        return None;
+    }
+    if let Some(suspension) = of_daemon.or(run.paused_by.as_ref().map(|_| Suspension::RunPaused)) {
+        return Some(Holdup::Suspension(suspension));
+    }
     let holds = |step: &&StepView| {
         let Some(started) = step.started.filter(|_| !step.state.is_terminal()) else { return false };
         // While a step verifies, its detail is progress. Before that, it is the last error.
         let is_failing = step.state != StepStateView::Verifying && !step.detail.is_empty();
         now.since(started) >= if is_failing { PATIENCE } else { step.estimate.get() + PATIENCE }
     };
-    run.steps.iter().find(holds).filter(|_| run.ended.is_none() && run.recovered.is_none())
+    run.steps.iter().find(holds).map(Holdup::Step)
 }
 
 /// Orders steps as declared, but never before a dependency, so that the point of no return divides the list.

@@ -8,8 +8,8 @@ use std::collections::{HashMap, HashSet};
 
 use crate::model::response::guard_name::GuardName;
 use crate::model::{Decision, HoldReason, RegionName, ScenarioName, Truth, WallTime};
-use crate::report::protection::Unprotected;
-use crate::report::run_schedule::{expected_end, holding_step, is_clean_up, is_stopped};
+use crate::report::run_schedule::{Holdup, Suspension, expected_end, holdup, is_clean_up, is_stopped};
+use crate::report::view::protection::Unprotected;
 use crate::report::view::{
     EventMember, EventView, MemberState, PlacementView, RunView, ScenarioView, StatusView, StepView,
 };
@@ -59,15 +59,17 @@ pub enum Activity<'a> {
     Waiting,
     /// It is down, and fails over when its turn comes.
     Queued,
-    /// It is down, and a guard, a denial or its mode prevents the failover.
+    /// It is down, and a guard, a denial or its mode prevents the failover, or its parts are in conflict.
     Blocked,
     /// A failover or a switchover is under way.
     Moving(&'a RunView),
     /// That move goes on by itself, but a step keeps failing or takes far too long.
     HeldUp(&'a RunView, &'a StepView),
+    /// That move starts no step for now.
+    Suspended(&'a RunView, Suspension),
     /// Its run waits for an operator.
     Stopped(&'a RunView),
-    /// It is up, and has a run that is no move, such as a reprotect.
+    /// It has a run that is no move, such as a reprotect.
     Running(&'a RunView),
 }
 
@@ -75,7 +77,11 @@ impl<'a> Activity<'a> {
     #[doc(hidden)]
     pub fn run(self) -> Option<&'a RunView> {
         match self {
-            Self::Moving(run) | Self::HeldUp(run, _) | Self::Stopped(run) | Self::Running(run) => Some(run),
+            Self::Moving(run)
+            | Self::HeldUp(run, _)
+            | Self::Suspended(run, _)
+            | Self::Stopped(run)
+            | Self::Running(run) => Some(run),
             Self::Idle | Self::Waiting | Self::Queued | Self::Blocked => None,
         }
     }
@@ -87,12 +93,18 @@ impl<'a> ServiceStatus<'a> {
         self.outage.is_some()
     }
 
+    /// Returns the conflict that keeps its customers down, if no region has failed.
+    #[doc(hidden)]
+    pub fn conflict_of_outage(&self) -> Option<&'a str> {
+        self.placement?.conflict.as_deref().filter(|_| self.is_down() && self.scenario.incident.is_none())
+    }
+
     /// Returns the region to which a run is moving it.
     #[doc(hidden)]
     pub fn destination(&self) -> Option<&'a str> {
         let run = self.activity.run()?;
         let switching_to = self.placement?.switching_to.as_ref();
-        if !self.is_down() && switching_to.is_none() {
+        if !self.is_failing_over(run) && switching_to.is_none() {
             return None;
         }
         regions_of(&run.scenario, self.name).map(|(_, to)| to)
@@ -157,9 +169,11 @@ impl<'a> ServiceStatuses<'a> {
                 runs[*index].get_or_insert(run);
             }
         }
+        let suspension = Suspension::of_daemon(status.paused_by.is_some(), status.in_doubt.is_some());
         for (service, run) in this.all.iter_mut().zip(runs) {
             service.follow_run(run);
-            service.activity = service.find_activity(run, now);
+            service.outage = service.outage.or_else(|| service.outage_without_incident(run));
+            service.activity = service.find_activity(run, suspension, now);
             service.expected_back = service.predict(status.at, now);
         }
         this
@@ -255,14 +269,32 @@ impl<'a> ServiceStatus<'a> {
         }
     }
 
-    fn find_activity(&self, run: Option<&'a RunView>, now: WallTime) -> Activity<'a> {
+    /// Returns the outage that the pages have reported although no region has failed. The kernel gives the scenario of such
+    /// a service the start of an outage while its condition is not met.
+    fn outage_without_incident(&self, run: Option<&'a RunView>) -> Option<ServiceOutage<'a>> {
+        let (placement, scenario) = (self.placement?, self.scenario);
+        let since = scenario.outage_start.filter(|_| scenario.incident.is_none() && scenario.truth == Truth::False)?;
+        // In a conflict, the clients may be anywhere. Its text says where.
+        let left = run.filter(|_| placement.conflict.is_none()).and_then(|run| regions_of(&run.scenario, self.name));
+        Some(ServiceOutage { region: left.map(|(from, _)| from), since, deadline: scenario.deadline })
+    }
+
+    /// True if it is down, and the run is to end that by a move.
+    fn is_failing_over(&self, run: &RunView) -> bool {
+        self.is_down() && (self.conflict_of_outage().is_none() || !run.planned)
+    }
+
+    fn find_activity(&self, run: Option<&'a RunView>, suspension: Option<Suspension>, now: WallTime) -> Activity<'a> {
         let is_switching = self.placement.is_some_and(|placement| placement.switching_to.is_some());
         match run {
             Some(run) if is_stopped(run) => Activity::Stopped(run),
-            Some(run) if self.is_down() || is_switching => {
-                holding_step(run, now).map_or(Activity::Moving(run), |step| Activity::HeldUp(run, step))
-            }
+            Some(run) if self.is_failing_over(run) || is_switching => match holdup(run, suspension, now) {
+                Some(Holdup::Suspension(suspension)) => Activity::Suspended(run, suspension),
+                Some(Holdup::Step(step)) => Activity::HeldUp(run, step),
+                None => Activity::Moving(run),
+            },
             Some(run) => Activity::Running(run),
+            None if self.is_down() && self.scenario.incident.is_none() => Activity::Blocked,
             None if self.is_down() => self.activity_before_failover(),
             None => Activity::Idle,
         }

@@ -108,6 +108,6 @@ fn remaining_failover<'a>(inputs: Inputs<'a>, now: Now, incident: &Incident) -> 
 fn remaining_duration(ledger: &Ledger, run: &RunLedger) -> Duration {
     critical_path_total(&run.plan, |step| match run.step_index(&step.name) {
         Some(index) if run.steps[index].is_finished() => Duration::ZERO,
-        _ => ledger.measured_p95(&run.plan.name, &step.name, &step.work.kind()).unwrap_or(step.estimate.get()),
+        _ => ledger.expected_time(&run.plan.name, step),
     })
 }

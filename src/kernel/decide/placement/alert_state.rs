@@ -204,6 +204,9 @@ pub(crate) struct Notified {
     was_silenced: bool,
     /// The time since which this process has seen customers down.
     down_since: Option<MonoTime>,
+    /// True once this rule has reported that.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_outage_reported: bool,
     /// The time of its last page.
     paged_at: Option<MonoTime>,
     /// The time of the reminder whose alert is open.
@@ -269,6 +272,12 @@ impl Notified {
                 || (!state.ways_out.is_empty() && state.ways_out.first() != notified.ways_out.first()))
     }
 
+    /// Returns the start of an outage that this rule has reported, and that goes on. The views call the service down for
+    /// as long, also without an incident. A planned move within its estimate is not reported.
+    pub(crate) fn reported_outage(&self) -> Option<MonoTime> {
+        self.down_since.filter(|_| self.is_outage_reported)
+    }
+
     pub(crate) fn knows_conflict(&self) -> bool {
         self.state.conflict().is_some()
     }
@@ -305,6 +314,7 @@ impl Notified {
             (_, None) => {}
         }
         self.down_since = state.damage.is_down.then(|| self.down_since.unwrap_or(now));
+        self.is_outage_reported &= state.damage.is_down;
         self.reminded_at = self.reminded_at.filter(|_| state.damage.is_down);
     }
 
@@ -329,6 +339,7 @@ impl Notified {
     /// Notes a page of this rule about the outage or its run.
     pub(crate) fn note_reason(&mut self, state: &AlertState, page_reason: PageReason, now: MonoTime) {
         self.note_page(state, true, now);
+        self.is_outage_reported = state.damage.is_down;
         match page_reason {
             PageReason::BlindSpot => self.state.unobserved.clone_from(&state.unobserved),
             PageReason::MissedRto | PageReason::SlowStep => {
@@ -351,6 +362,7 @@ impl Notified {
         is_silenced: bool,
         now: MonoTime,
     ) {
+        self.is_outage_reported = state.damage.is_down;
         let notified = &mut self.state;
         (notified.hindrance, notified.damage) = (state.hindrance.clone(), state.damage.clone());
         // A region may be unknown for a moment, and its command is no news when it is back.

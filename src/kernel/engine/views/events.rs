@@ -10,7 +10,7 @@ use crate::engine::views::runs::run_view;
 use crate::journal::state::incident::Incident;
 use crate::model::{EventName, IncidentId, Mode, Now, ServiceName};
 use crate::report::event_summary::{event_summary, latest, summarize_event};
-use crate::report::run_schedule::holding_step;
+use crate::report::run_schedule::{Suspension, holdup};
 use crate::report::view::{EventView, MemberState, Page, RequestView};
 use crate::run::runs::Runs;
 
@@ -70,6 +70,7 @@ fn with_forecast(inputs: Inputs<'_>, runs: &Runs, now: Now, mut view: EventView)
         member.wave = forecasts.get(&member.service).map_or(1, |predicted| predicted.wave);
     }
     view.members.sort_by_key(|member| member.wave);
+    let suspension = Suspension::of_daemon(inputs.ledger.paused.is_some(), inputs.status.doubt().is_some());
     // A service is unpredictable if one that it waits for is, and those come in earlier waves.
     let mut is_predictable: HashMap<ServiceName, bool> = HashMap::new();
     for member in view.members.iter_mut().filter(|member| member.state != MemberState::Back) {
@@ -84,8 +85,10 @@ fn with_forecast(inputs: Inputs<'_>, runs: &Runs, now: Now, mut view: EventView)
             .is_some_and(|scenario| effective_mode(inputs.settings, inputs.ledger, scenario) != Mode::AlertOnly);
         let after = inputs.decider.service(&member.service).map(|service| service.after.as_slice()).unwrap_or_default();
         let will_recover = match member.state {
-            MemberState::Moving => (inputs.ledger.newest_run_of(incident))
-                .is_none_or(|run| holding_step(&run_view(inputs.ledger, runs, now, run), now.wall).is_none()),
+            MemberState::Moving => inputs
+                .ledger
+                .newest_run_of(incident)
+                .is_none_or(|run| holdup(&run_view(inputs.ledger, runs, now, run), suspension, now.wall).is_none()),
             MemberState::Down | MemberState::Asked | MemberState::Approved => {
                 let has_turn = after.iter().all(|service| is_predictable.get(service) != Some(&false));
                 acts && has_turn && member.starts.is_none() && blocking_reason(incident).is_none()

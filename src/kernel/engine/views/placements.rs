@@ -67,9 +67,7 @@ pub(super) fn current_conflict(inputs: Inputs<'_>, now: Now, service: &ServiceNa
 
 fn write_pause(inputs: Inputs<'_>, direction: Direction<'_>) -> Option<HumanDuration> {
     let plan = inputs.settings.plan(direction.pair.switchover.as_ref()?)?;
-    let duration = |step: &Step| {
-        inputs.ledger.measured_p95(&plan.name, &step.name, &step.work.kind()).unwrap_or(step.estimate.get())
-    };
+    let duration = |step: &Step| inputs.ledger.expected_time(&plan.name, step);
     Some(HumanDuration(time_from_fence(plan, &duration)? + Delays::of(inputs, direction.scenario).cache_time(plan)))
 }
 

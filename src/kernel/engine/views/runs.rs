@@ -114,9 +114,7 @@ fn step_view(ledger: &Ledger, driver: Option<&Driver>, now: Now, run: &RunLedger
         started: activity.and_then(|activity| activity.started).map(|at| now.wall_of(at)),
         ended: if state.is_terminal() { recorded.changed } else { None },
         took: recorded.took.map(HumanDuration),
-        estimate: ledger
-            .measured_p95(&run.plan.name, &step.name, &step.work.kind())
-            .map_or(step.estimate, HumanDuration),
+        estimate: HumanDuration(ledger.expected_time(&run.plan.name, step)),
         detail: without_output(&detail).to_owned(),
         output: output_lines(&detail),
         stopped_by: run.guard_stop(index).map(|stop| stop.reason),

@@ -11,6 +11,7 @@ use crate::decide::guards::evaluate::all_guards;
 use crate::decide::guards::guard::{Guard, GuardContext};
 use crate::decide::guards::limits::restraint;
 use crate::decide::placement::advice::choice_views;
+use crate::decide::placement::alert_state::Notified;
 use crate::decide::placement::observe::fault::unproven_benefit;
 use crate::decide::placement::observe::local_failover::reporters;
 use crate::decide::policy::{effective_mode, plan_duration};
@@ -21,7 +22,7 @@ use crate::engine::views::protection::Evaluated;
 use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::response::guard_name::GuardName;
-use crate::model::{Decision, HumanDuration, Now, OnNoAnswer, ScenarioSettings};
+use crate::model::{Decision, HumanDuration, Now, OnNoAnswer, ScenarioSettings, Truth};
 use crate::report::view::{ChoiceView, GuardView, ScenarioView};
 use crate::wording::names::moves_together;
 use crate::wording::views::{GuardDetail, NothingToCheck};
@@ -29,8 +30,13 @@ use crate::wording::views::{GuardDetail, NothingToCheck};
 pub(crate) fn scenario_view(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Evaluated {
     let scenario = &inputs.settings.scenarios[index];
     let incident = inputs.ledger.open_incident(&scenario.name);
+    let truth = evaluate_condition(inputs, now, scenario).truth;
     let outage_start = match incident {
         Some(incident) => Some(incident.outage_start),
+        // Customers may be down although no region has failed: behind a wrong record, or in a switchover that stalls.
+        None if scenario.regions.is_some() && truth == Truth::False => {
+            inputs.decider.notified.get(&scenario.service).and_then(Notified::reported_outage).map(|at| now.wall_of(at))
+        }
         None => inputs.monitor.outage_start(&scenario.when, now.mono).map(|at| now.wall_of(at)),
     };
     let loss = inputs.monitor.predicted_loss(scenario, now.mono).ok().flatten().map(|(loss, _)| loss);
@@ -66,7 +72,7 @@ pub(crate) fn scenario_view(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) 
         severity: scenario.severity.clone(),
         mode: effective_mode(inputs.settings, inputs.ledger, scenario),
         condition: scenario.when.to_string(),
-        truth: evaluate_condition(inputs, now, scenario).truth,
+        truth,
         incident: incident.map(|incident| incident.id.clone()),
         // The maximum extent comes from the journal. The unknown part is current.
         extent: incident.and_then(|incident| Some(inputs.monitor.with_unclear(incident.extent.clone()?, now.mono))),

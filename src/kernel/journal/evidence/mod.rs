@@ -246,6 +246,11 @@ impl Ledger {
         let (_, times) = samples(self, plan, step, kind)?;
         Quantiles::from_samples(times).map(|quantiles| quantiles.p95.get())
     }
+
+    /// Returns that percentile, or else the step's estimate.
+    pub(crate) fn expected_time(&self, plan: &PlanName, step: &Step) -> Duration {
+        self.measured_p95(plan, &step.name, &step.work.kind()).unwrap_or(step.estimate.get())
+    }
 }
 
 #[cfg(test)]
