@@ -5,12 +5,12 @@ use std::time::Duration;
 use crate::decide::context::Inputs;
 use crate::decide::placement::advice::alternatives;
 use crate::decide::placement::alert_state::{Deadline, Delay, Pace};
-use crate::decide::placement::observe::held_up::overrun_time;
+use crate::decide::placement::observe::held_up::{failure_of_probe, overrun_time};
 use crate::decide::regions::stored::{active_directions, open_incident};
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;
-use crate::model::{Applied, Importance, MonoTime, NoticeKind, Now, Purpose, Work};
+use crate::model::{AdjustmentKind, Applied, Cause, Importance, MonoTime, NoticeKind, Now, Purpose, Work};
 use crate::notify::context::Emitter;
 use crate::plan::backup::BackupPlan;
 use crate::plan::critical_path;
@@ -85,7 +85,7 @@ pub(crate) fn timing(cx: &RunContext<'_>, now: Now, driver: &Driver) -> Option<T
         Duration::ZERO => (Deadline::Passed, None),
         left => (Deadline::Ahead, Some(now.mono + left)),
     };
-    let failing = first_failing(run, driver);
+    let failing = first_failing(cx.inputs(), run, driver);
     let is_paused = cx.journal.ledger().paused.is_some();
     let holding = failing.filter(|(at, _)| *at <= now.mono && !is_paused);
     let slowest = match is_paused {
@@ -167,9 +167,14 @@ pub(crate) fn lateness_subject(
         .and_then(|step| run.step_index(step))
         .or_else(open)
         .map(|index| (index, step_title(run, index)));
+    let cause = titled.as_ref().and_then(|(index, _)| failure_of_check(inputs, run, driver, *index));
+    let cause = cause.map(ToString::to_string);
     let step = titled.as_ref().map(|(index, name)| {
         let awaited = driver.waits_for(inputs.ledger, *index).map(|(other, _)| &other.id);
-        match (slow_step(now, run, driver, *index, name), awaited.or(barriers.awaited(&run.id, *index))) {
+        match (
+            slow_step(now, run, driver, *index, name, cause.as_deref()),
+            awaited.or(barriers.awaited(&run.id, *index)),
+        ) {
             (SlowStep::NotStarted(_), Some(other)) => SlowStep::WaitsFor { name, run: other },
             (step, _) => step,
         }
@@ -202,7 +207,10 @@ pub(crate) fn lateness_subject(
 /// Returns the step that has met only errors for the longest, and the time from which that holds the recovery up. Such an
 /// error usually needs a person, so the page does not wait until the RTO is at risk. The run does not depend on an
 /// optional step.
-fn first_failing(run: &RunLedger, driver: &Driver) -> Option<(MonoTime, StepIndex)> {
+///
+/// An application that starts is expected not to work at first. For its start and its health check, the minute begins at the
+/// end of the estimate, and again with each report of progress.
+fn first_failing(inputs: Inputs<'_>, run: &RunLedger, driver: &Driver) -> Option<(MonoTime, StepIndex)> {
     let failing = |index: StepIndex| {
         let (step, activity) = (&run.plan.steps[index], &driver.steps[index]);
         let is_unaccepted = matches!(
@@ -213,10 +221,25 @@ fn first_failing(run: &RunLedger, driver: &Driver) -> Option<(MonoTime, StepInde
         );
         let has_only_errors = is_unaccepted && activity.last_error.is_some() && activity.progressed.is_none();
         let is_needed = !is_optional(step) && !step.terms.post_recovery;
-        let started = activity.started?;
-        (has_only_errors && is_needed && !activity.has_resumed).then(|| (started + PATIENCE, index))
+        let started = activity.started.filter(|_| is_needed && !activity.has_resumed)?;
+        let is_starting = step.terms.adjustment().is_some_and(|own| own.change == AdjustmentKind::Start)
+            && matches!(run.steps[index].state, StepState::Applied(Applied::Accepted { .. }));
+        if is_starting || failure_of_check(inputs, run, driver, index).is_some() {
+            let estimate = inputs.ledger.expected_time(&run.plan.name, step);
+            let overdue_at = started + overrun_time(inputs, run, index).max(estimate + PATIENCE);
+            return Some((overdue_at.max(activity.progressed.unwrap_or(started) + PATIENCE), index));
+        }
+        has_only_errors.then(|| (started + PATIENCE, index))
     };
     run.step_indexes().filter_map(failing).min()
+}
+
+/// Returns the reason that the probe is down, for a step that waits for it.
+fn failure_of_check<'a>(inputs: Inputs<'a>, run: &RunLedger, driver: &Driver, index: StepIndex) -> Option<&'a Cause> {
+    match (&run.plan.steps[index].work, &driver.steps[index].state) {
+        (Work::VerifyProbe { probe, .. }, ActivityState::Holding { .. }) => failure_of_probe(inputs, probe),
+        _ => None,
+    }
 }
 
 /// Returns the time and index of the running step that overruns first. Steps that wait for an operator have already
@@ -257,6 +280,7 @@ fn slow_step<'a>(
     driver: &'a Driver,
     index: StepIndex,
     title: &'a StepTitle,
+    failure_of_check: Option<&'a str>,
 ) -> SlowStep<'a> {
     let (step, activity) = (&run.plan.steps[index], &driver.steps[index]);
     match (&run.steps[index].state, activity.started) {
@@ -265,7 +289,7 @@ fn slow_step<'a>(
             name: title,
             taken: now.mono.since(started),
             expected: step.estimate.get(),
-            last_error: activity.last_error.as_deref().map(without_output),
+            last_error: activity.last_error.as_deref().map(without_output).or(failure_of_check),
         },
         (_, None) => SlowStep::NotStarted(title),
     }

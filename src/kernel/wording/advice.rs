@@ -156,6 +156,7 @@ impl fmt::Display for Offer {
 pub(crate) enum Caveat {
     DatabasesDown(Vec<ProbeName>),
     ApplicationNotUp,
+    ApplicationHadFailed,
     /// The primary in this region works, and no fence may reach it.
     OldSideGoesOn(RegionName),
 }
@@ -169,6 +170,7 @@ impl fmt::Display for Caveat {
             }
             Self::OldSideGoesOn(region) => write!(f, "although {region} may take writes until its clients have left"),
             Self::ApplicationNotUp => f.write_str("although its application is not up"),
+            Self::ApplicationHadFailed => f.write_str("although its application had failed"),
         }
     }
 }

@@ -31,6 +31,7 @@ pub(crate) enum ServiceFact<'a> {
     },
     /// The same, while customers are down.
     DownInConflict {
+        region: &'a RegionName,
         text: &'a str,
     },
     ConflictOver {
@@ -206,7 +207,7 @@ impl ServiceFact<'_> {
                 format!("{service}: the state was older than the servers, which confirm that it runs in {region}")
             }
             Self::Conflict { text } => format!("{service}: {text}"),
-            Self::DownInConflict { text } => format!("{service} is down: {text}"),
+            Self::DownInConflict { region, text } => format!("{service} is down in {region}: {text}"),
             Self::WritesSaved { report, run } => format!("{service}: {}", report.of_run(run)),
             Self::ConflictOver { region } => format!("{service} runs only in {region} again"),
             Self::RunsWithUnit { region } => {

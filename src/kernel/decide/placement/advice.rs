@@ -22,7 +22,8 @@ use crate::decide::placement::offers::{
     way_to_stay,
 };
 use crate::decide::placement::service_state::{
-    ACTIVE, Database, Fitness, MoveProgress, MoveStage, RegionId, Replication, Router, Traffic, Writes,
+    ACTIVE, Database, Fitness, MoveKind, MoveProgress, MoveStage, OutageStage, RegionId, Replication, Router, Traffic,
+    Writes,
 };
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::source::check_source;
@@ -153,8 +154,7 @@ pub(crate) fn outage_of<'a>(
     }
     let assessment = assess(settings, inputs, now, &run.service)?;
     let member = &assessment.member;
-    let region = member.all().find(|id| member.has_clients(*id) && !member.serves(*id)).unwrap_or(ACTIVE);
-    member.is_down().then(|| (scenario.into(), assessment.name(region)))
+    member.is_down().then(|| (scenario.into(), assessment.name(member.region_of_outage())))
 }
 
 /// Returns the stop of a run with its alternatives. They come first if the move is no longer needed or cannot reach the
@@ -339,6 +339,16 @@ fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<(Reg
                 region != ACTIVE && replica_veto(inputs, now, assessment.direction(region).scenario).is_some();
             is_alive.then(|| Caveat::OldSideGoesOn(assessment.name(ACTIVE).clone()))
         });
+        // The move's own stop or fence hides the fault for which it was started.
+        let has_failed_before = region == ACTIVE
+            && member.outage.is_some_and(|outage| {
+                outage.stage == OutageStage::Confirmed
+                    && (outage.spares_databases || member[ACTIVE].database == Database::Absent)
+            })
+            && member
+                .current_move()
+                .is_some_and(|current| matches!(current.kind, MoveKind::Failover | MoveKind::Lossless));
+        let caveat = caveat.or(has_failed_before.then_some(Caveat::ApplicationHadFailed));
         let goal = match (region, member.router) {
             (ACTIVE, _) => Goal::Stay,
             (_, Router::LeadsElsewhere) => Goal::MoveAndOverwriteRecord,

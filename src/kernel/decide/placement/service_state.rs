@@ -539,6 +539,11 @@ impl ServiceState {
             || (self.outage.is_some() && !self.all().any(|id| self.serves(id)))
     }
 
+    /// Returns the region in which customers are down.
+    pub(crate) fn region_of_outage(&self) -> RegionId {
+        self.all().find(|id| self.has_clients(*id) && !self.serves(*id)).unwrap_or(ACTIVE)
+    }
+
     /// Returns what would end the outage without a move, as far as the databases are in order.
     pub(crate) fn repair(&self) -> Option<Repair> {
         self.outage?.repair.filter(|_| self[ACTIVE].database.can_serve() && self.current_move().is_none())

@@ -301,7 +301,10 @@ fn report_conflict(
     let is_repeat = recorded == Some(&text) && matches!(page_reason, None | Some(PageReason::OtherCommand));
     if !is_repeat {
         let fact = match state.damage.is_down {
-            true => ServiceFact::DownInConflict { text: &text },
+            true => ServiceFact::DownInConflict {
+                region: case.assessment.name(case.assessment.member.region_of_outage()),
+                text: &text,
+            },
             false => ServiceFact::Conflict { text: &text },
         };
         let subject = fact.of(service.as_str());

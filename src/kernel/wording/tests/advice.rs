@@ -49,6 +49,7 @@ fn every_advice() {
         Caveat::DatabasesDown(vec!["shop-cache-west".into()]),
         Caveat::DatabasesDown(vec!["shop-cache-west".into(), "shop-queue-west".into()]),
         Caveat::ApplicationNotUp,
+        Caveat::ApplicationHadFailed,
         Caveat::OldSideGoesOn("east".into()),
     ];
     let costs = [

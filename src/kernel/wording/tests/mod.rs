@@ -204,7 +204,7 @@ fn about_services(cause: &AbortCause) -> String {
     let facts = [
         MovedByOthers { from, to, is_state_old: false, old_side: super::service::OldSide::KeepsWrites },
         Confirmed { region: to },
-        DownInConflict { text: "the database in the active region west is fenced and accepts no writes" },
+        DownInConflict { region: to, text: "the database in the active region west is fenced and accepts no writes" },
         Conflict { text: "the database in east accepts writes, but the active region is west" },
         ConflictOver { region: to },
         RunsWithUnit { region: to },

@@ -13,6 +13,7 @@ mod formats;
 mod harm;
 mod lost_primary;
 mod managed;
+mod one_view;
 mod one_way;
 mod orders;
 mod pairs;

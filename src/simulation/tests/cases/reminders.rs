@@ -23,6 +23,18 @@ fn summarized_pages(case: &Case) -> Vec<String> {
     sent.filter(|own| own.importance == Importance::Page).map(|own| own.subject).collect()
 }
 
+/// Returns a case whose steps do not time out before they are late, and whose services do not wait for each other.
+fn patient_case(setup: Setup) -> Case {
+    let mut case = Case::new(setup);
+    case.reload(|settings| {
+        settings.services.iter_mut().for_each(|service| service.after.clear());
+        let steps = settings.plans.iter_mut().flat_map(|plan| &mut plan.steps);
+        let needed = steps.filter(|step| !["fence-postgres", "stop-autoscaling"].contains(&step.name.as_str()));
+        needed.for_each(|step| step.timeout = HumanDuration::secs(RTO));
+    });
+    case
+}
+
 fn is_open(case: &Case, key: &AlertKey) -> bool {
     case.engine().open_alerts(case.history.player.now()).contains(key)
 }
@@ -54,7 +66,7 @@ fn restarts_do_not_put_off_a_reminder() {
 fn a_conflict_that_keeps_customers_down_is_paged_again_under_a_new_key() {
     let mut case = Case::new(Setup { mode: Mode::AlertOnly, ..Setup::default() });
     case.given("traffic of shop is set to b");
-    case.expect(RTO + 60, |case| case.pages("shop is down: traffic goes to b") == 2);
+    case.expect(RTO + 60, |case| case.pages("shop is down in b: traffic goes to b") == 2);
     let keys = alerts(&case, "traffic goes to b, but");
     assert!(keys[0] != keys[1] && keys.iter().all(|key| is_open(&case, key)), "{keys:?}");
 }
@@ -70,7 +82,7 @@ fn conflicts_share_a_reminder_that_restarts_do_not_put_off() {
     }
     case.run_for(120);
     let reminders = summarized_pages(&case).into_iter().filter(|page| page.contains("Other services may be down"));
-    assert_eq!((case.pages("is down: traffic goes to b"), reminders.count()), (4, 1), "{}", case.trace());
+    assert_eq!((case.pages("is down in b: traffic goes to b"), reminders.count()), (4, 1), "{}", case.trace());
 }
 
 #[test]
@@ -101,4 +113,38 @@ fn each_step_that_keeps_failing_pages_and_says_what_is_down() {
     case.expect(120, |case| case.pages("shop is down in a: run") == 1);
     case.given("step promote-postgres works");
     case.expect(180, |case| case.pages("shop is down in a: run") > 1 && case.pages("point Route 53 at b") > 0);
+}
+
+#[test]
+fn a_health_check_that_keeps_failing_pages_long_before_the_rto_is_at_risk() {
+    let mut case = patient_case(Setup { standby: Standby::Cold, ..Setup::default() });
+    case.break_health(B);
+    case.lose(A);
+    case.expect(30, |case| case.is_writable(SHOP, B));
+    case.run_for(55);
+    assert_eq!(case.pages("makes no progress"), 0, "{}", case.trace());
+    case.expect(90, |case| case.pages("makes no progress: step \"check the health in b\"") == 1);
+}
+
+#[test]
+fn runs_that_are_late_at_the_same_step_share_a_page() {
+    let mut case = patient_case(Setup { services: 2, ..Setup::default() });
+    case.given("step promote-postgres hangs");
+    case.lose(A);
+    case.expect(120, |case| case.pages("makes no progress") == 2);
+    let late: Vec<_> = summarized_pages(&case).into_iter().filter(|page| page.contains("makes no progress")).collect();
+    assert!(matches!(&late[..], [only] if only.contains("Other services may be late")), "{late:#?}");
+}
+
+#[test]
+fn an_offer_to_stay_says_that_the_application_had_failed_there() {
+    for database in ["postgres", ""] {
+        let mut case =
+            patient_case(Setup { standby: Standby::Cold, mode: Mode::Approve, database, ..Setup::default() });
+        case.given("step grow-autoscaling hangs");
+        case.break_health(A);
+        case.expect(30, |case| case.pages("Fail over to b?") > 0);
+        case.approve();
+        case.expect(180, |case| case.pages("To stay in a although its application had failed") > 0);
+    }
 }

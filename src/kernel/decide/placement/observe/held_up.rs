@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::decide::context::Inputs;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
-use crate::model::{AdjustmentKind, Applied, EffectKind, Now, Work};
+use crate::model::{AdjustmentKind, Applied, Cause, EffectKind, Health, Now, ProbeName, Work};
 use crate::plan::ttl_of_step;
 
 /// The time that a step gets until its target has accepted a change, or the undoing of one.
@@ -47,6 +47,12 @@ pub(crate) fn is_start_failing(run: &RunLedger, index: StepIndex) -> bool {
         && (step.attempts > 1 || step.forgiven > 0 || run.refusals(index).is_some())
         && !step.is_finished()
         && !matches!(step.state, StepState::Applied(Applied::Accepted { .. }))
+}
+
+/// Returns the reason that a probe is down.
+pub(crate) fn failure_of_probe<'a>(inputs: Inputs<'a>, probe: &ProbeName) -> Option<&'a Cause> {
+    let detector = inputs.monitor.detector(probe).filter(|detector| detector.health() == Some(Health::Down))?;
+    detector.latest.as_ref()?.cause.as_ref()
 }
 
 pub(crate) fn open_steps(run: &RunLedger) -> impl Iterator<Item = StepIndex> {

@@ -1,0 +1,74 @@
+//! The views of a service say what its pages say.
+
+use kernel::report::outage_text::describe_outage;
+use kernel::report::service_status::ServiceStatuses;
+
+use super::*;
+
+/// Returns the sentence of `failoverd services` about the outage of `shop`.
+fn outage(case: &Case) -> Option<String> {
+    let status = case.status();
+    describe_outage(ServiceStatuses::of(&status).get(SERVICES[SHOP])?, status.at)
+}
+
+fn promises_a_time(case: &Case) -> bool {
+    let status = case.status();
+    ServiceStatuses::of(&status).all.iter().any(|service| service.expected_back.is_some())
+        || status.events.iter().any(|event| event.all_back.is_some())
+}
+
+fn announced_reason(case: &Case) -> Option<Reason> {
+    case.status().protection_to_announce()[SHOP].reason()
+}
+
+#[test]
+fn a_service_behind_a_wrong_record_is_down_from_its_page_until_it_is_served() {
+    let mut case = Case::new(Setup { mode: Mode::AlertOnly, ..Setup::default() });
+    case.given("traffic of shop is set to b");
+    case.expect(30, |case| case.pages("shop is down in b") == 1);
+    assert!(outage(&case).is_some_and(|text| text.contains("traffic goes to b")), "{:?}", outage(&case));
+    assert!(!promises_a_time(&case));
+    case.given("traffic of shop is set to a");
+    case.expect(10, |case| outage(case).is_none());
+}
+
+#[test]
+fn a_switchover_is_an_outage_only_once_it_stalls() {
+    let mut case = Case::new(Setup::default());
+    case.command(switchover(SHOP, B)).expect("started");
+    assert!(!case.run_until(60, |case| outage(case).is_some()), "{}", case.trace());
+    case.expect_protected(B);
+
+    case.given("step promote-postgres hangs");
+    case.command(switchover(SHOP, A)).expect("started");
+    case.expect(90, |case| case.pages("shop is down in b") == 1);
+    let text = outage(&case).unwrap_or_default();
+    assert!(text.contains("shop is DOWN in b") && text.contains("the switchover to a"), "{text}");
+    case.given("step promote-postgres works");
+    case.expect(120, |case| case.is_serving() && outage(case).is_none());
+}
+
+#[test]
+fn no_time_is_promised_in_a_pause() {
+    let mut case = Case::new(Setup { services: 2, ..Setup::default() });
+    case.reload(|settings| settings.services.iter_mut().for_each(|service| service.after.clear()));
+    case.given("step promote-postgres hangs");
+    case.lose(A);
+    case.expect(30, |case| case.ledger().active_runs().count() == 2);
+    assert!(promises_a_time(&case));
+    case.command(Command::Pause).expect("paused");
+    assert!(!promises_a_time(&case));
+    assert!(outage(&case).is_some_and(|text| text.ends_with("is paused: `failoverd resume`")), "{:?}", outage(&case));
+}
+
+#[test]
+fn a_lack_of_protection_is_announced_only_after_the_outage() {
+    let mut case = Case::new(Setup::default());
+    case.lose(B);
+    case.break_health(A);
+    case.expect(30, |case| outage(case).is_some());
+    assert_eq!(announced_reason(&case), Some(Reason::RunActive));
+    case.repair_health(A);
+    case.expect(60, |case| outage(case).is_none() && announced_reason(case) == case.reason());
+    assert!(case.reason().is_some_and(|reason| reason != Reason::RunActive), "{:?}", case.reason());
+}
