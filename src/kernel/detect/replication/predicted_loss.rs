@@ -11,7 +11,7 @@ use std::time::Duration;
 use crate::detect::detector::Detector;
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::known_gap::known_gap;
-use crate::detect::replication::lineage::{UnknownLoss, check_lineage, same_cluster};
+use crate::detect::replication::lineage::{UnknownLoss, check_lineage, may_have_returned_with_less, same_cluster};
 use crate::detect::replication::unseen;
 use crate::model::sabotage::{Harm, Sabotage, is_broken, is_caused};
 use crate::model::{
@@ -283,7 +283,10 @@ impl Monitor {
         } else if !target.has_shortfall() && self.is_synchronous(scenario, pair, writes, now) {
             return Some(Ok(Duration::ZERO));
         } else {
-            target.forked_at().and_then(|fork| source.log_history.complete_until(fork))
+            // A log that has gone back below the fork reuses its positions for writes that the target never had.
+            let went_back = source.setback.as_ref().filter(|_| may_have_returned_with_less(source, target));
+            let complete_until = target.forked_at().and_then(|fork| source.log_history.complete_until(fork));
+            complete_until.map(|until| went_back.map_or(until, |setback| until.min(setback.at)))
         };
         let is_observed = source.has_current_facts(now) || source.is_fenced();
         let last_write = match source.log_history.last_write() {
