@@ -7,10 +7,11 @@ use crate::decide::placement::advice::alternatives;
 use crate::decide::placement::alert_state::{Deadline, Delay, Pace};
 use crate::decide::placement::observe::held_up::{failure_of_probe, overrun_time};
 use crate::decide::regions::stored::{active_directions, open_incident};
+use crate::journal::queries::is_paused;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;
-use crate::model::{AdjustmentKind, Applied, Cause, Importance, MonoTime, NoticeKind, Now, Purpose, Work};
+use crate::model::{AdjustmentKind, Applied, Cause, Importance, MonoTime, NoticeKind, Now, Purpose, WallTime, Work};
 use crate::notify::context::Emitter;
 use crate::plan::backup::BackupPlan;
 use crate::plan::critical_path;
@@ -75,7 +76,8 @@ pub(crate) fn timing(cx: &RunContext<'_>, now: Now, driver: &Driver) -> Option<T
         return time_reprotect(cx.inputs(), now, run, driver).filter(|_| !cx.is_suspended(&run.id));
     }
     let is_recovery = !matches!(run.purpose, Purpose::Drill { .. } | Purpose::TwoPrimaries { .. });
-    let is_outage = !run.is_planned() || run.has_begun_move() || run.interrupted_at().is_some();
+    let interrupted_at = interruption(cx.inputs(), run);
+    let is_outage = !run.is_planned() || run.has_begun_move() || interrupted_at.is_some();
     if !is_recovery || !is_outage || run.is_recovered() {
         return None;
     }
@@ -86,10 +88,10 @@ pub(crate) fn timing(cx: &RunContext<'_>, now: Now, driver: &Driver) -> Option<T
         left => (Deadline::Ahead, Some(now.mono + left)),
     };
     let failing = first_failing(cx.inputs(), run, driver);
-    let is_paused = cx.journal.ledger().paused.is_some();
+    let is_paused = is_paused(cx.journal.ledger(), &run.id);
     let holding = failing.filter(|(at, _)| *at <= now.mono && !is_paused);
     let slowest = match is_paused {
-        true => paused_interruption(now, run),
+        true => paused_interruption(now, run, interrupted_at),
         false => holding.or_else(|| first_overrun(cx.inputs(), run, driver)),
     };
     let warn_at = slowest.filter(|_| is_paused || !cx.is_suspended(&run.id)).map(|(at, _)| match due {
@@ -115,6 +117,14 @@ pub(crate) fn timing(cx: &RunContext<'_>, now: Now, driver: &Driver) -> Option<T
         },
         wake: upcoming.chain(due).min(),
     })
+}
+
+/// Returns the time at which a move began to interrupt the service's clients. The run that leads its unit fences the
+/// databases that they share, and in a pause the service's own run does not learn of that.
+fn interruption(inputs: Inputs<'_>, run: &RunLedger) -> Option<WallTime> {
+    let shares_database = |lead: &&RunLedger| inputs.decider.units().shares_database(&lead.service, &run.service);
+    let lead = inputs.ledger.lead_of(run).filter(|_| is_paused(inputs.ledger, &run.id)).filter(shares_database);
+    run.interrupted_at().or_else(|| lead?.interrupted_at())
 }
 
 fn time_left(now: Now, run: &RunLedger) -> Duration {
@@ -181,6 +191,7 @@ pub(crate) fn lateness_subject(
     });
     let advice = match inputs.ledger.paused {
         Some(_) => Advice(vec![Suggestion::EndPause]),
+        None if run.paused.is_some() => Advice(vec![Suggestion::ResumeRun(run.id.clone())]),
         // The first command would end a run that is getting on, or order it again.
         None if timing.delay.pace == Pace::WithinEstimate => Advice::default(),
         None => alternatives(inputs, now, run),
@@ -259,9 +270,9 @@ fn first_overrun(inputs: Inputs<'_>, run: &RunLedger, driver: &Driver) -> Option
 }
 
 /// Returns the time at which a planned move would have ended, and its next step, if it has interrupted the clients. Whoever
-/// has paused the daemon may not know that, and no incident says so.
-fn paused_interruption(now: Now, run: &RunLedger) -> Option<(MonoTime, StepIndex)> {
-    let since = run.interrupted_at().filter(|_| run.is_planned())?;
+/// has paused it may not know that, and no incident says so.
+fn paused_interruption(now: Now, run: &RunLedger, interrupted_at: Option<WallTime>) -> Option<(MonoTime, StepIndex)> {
+    let since = interrupted_at.filter(|_| run.is_planned())?;
     let next = run.step_indexes().find(|index| !run.steps[*index].is_finished() && run.is_step_ready(*index))?;
     Some((now.mono_of(since + remaining_estimate(run)), next))
 }

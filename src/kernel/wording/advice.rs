@@ -7,7 +7,9 @@ use std::time::Duration;
 use super::headline::{join, optional};
 use crate::model::response::hold::accept_loss;
 use crate::model::time_format::format_span;
-use crate::model::{Hold, HumanDuration, IncidentId, PolicyDecision, ProbeName, RegionName, ScenarioName, ServiceName};
+use crate::model::{
+    Hold, HumanDuration, IncidentId, PolicyDecision, ProbeName, RegionName, RunId, ScenarioName, ServiceName,
+};
 use crate::wording::bound::format_bound;
 
 /// The sentences that end a page. Each is written after a full stop.
@@ -34,6 +36,8 @@ pub(crate) enum Suggestion {
     RaiseMode,
     /// A paused daemon repairs nothing, and refuses the commands that follow.
     EndPause,
+    /// Only this run is paused.
+    ResumeRun(RunId),
     /// Make a MySQL primary writable by hand.
     EndReadOnly,
     /// Use the hold's own remedy.
@@ -86,6 +90,7 @@ impl fmt::Display for Suggestion {
             Self::EndPause => {
                 f.write_str("Nothing is changed while the daemon is paused. To end the pause: `failoverd resume`")
             }
+            Self::ResumeRun(run) => write!(f, "The run is paused. To continue it: `failoverd resume --run {run}`"),
             Self::EndReadOnly => {
                 f.write_str("It has restarted read-only. To end that, run `SET GLOBAL read_only = 0` on it")
             }

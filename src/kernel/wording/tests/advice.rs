@@ -39,6 +39,7 @@ fn every_advice() {
         reprotect_first(Some(Cost::UpTo { holders: vec!["west".into()], span: MINUTES })),
         Suggestion::RaiseMode,
         Suggestion::EndPause,
+        Suggestion::ResumeRun("RUN-20261230-001".into()),
         Suggestion::EndReadOnly,
         Suggestion::LookFirst { service: "shop".into() },
         Suggestion::Compare { service: "shop".into() },

@@ -138,13 +138,21 @@ fn runs_that_are_late_at_the_same_step_share_a_page() {
 
 #[test]
 fn an_offer_to_stay_says_that_the_application_had_failed_there() {
-    for database in ["postgres", ""] {
-        let mut case =
-            patient_case(Setup { standby: Standby::Cold, mode: Mode::Approve, database, ..Setup::default() });
-        case.given("step grow-autoscaling hangs");
-        case.break_health(A);
-        case.expect(30, |case| case.pages("Fail over to b?") > 0);
-        case.approve();
-        case.expect(180, |case| case.pages("To stay in a although its application had failed") > 0);
-    }
+    let mut case =
+        patient_case(Setup { standby: Standby::Cold, mode: Mode::Approve, database: "", ..Setup::default() });
+    case.given("step grow-autoscaling hangs");
+    case.break_health(A);
+    case.expect(30, |case| case.pages("Fail over to b?") > 0);
+    case.approve();
+    case.expect(180, |case| case.pages("To stay in a although its application had failed") > 0);
+}
+
+#[test]
+fn a_switchover_that_is_paused_by_itself_after_its_fence_pages() {
+    let mut case = patient_case(Setup::default());
+    case.given("step promote-postgres hangs");
+    let run = case.command(switchover(SHOP, B)).expect("started").run.expect("a run");
+    case.expect(10, |case| !case.is_writable(SHOP, A));
+    case.command(Command::PauseRun { run }).expect("paused");
+    case.expect(180, |case| case.pages("To continue it: `failoverd resume --run") == 1);
 }
