@@ -16,6 +16,8 @@ pub(crate) struct Choice {
     /// The part of that in the databases which only other members use.
     pub(crate) loss_of_others: Writes,
     pub(crate) taken_down: Option<TakenDown>,
+    /// Its place by the exact loss. The assessment of a member corrects that by the amounts that its pages state.
+    pub(crate) rank: usize,
 }
 
 /// A service that a move would take down, or must not take along.
@@ -260,7 +262,14 @@ fn is_about_to_work(member: &ServiceState) -> bool {
 /// Returns what the member's own parts say about a region.
 pub(crate) fn own_choice(member: &ServiceState, region: RegionId) -> Choice {
     let loss = member.all().map(|holder| member.writes_only_in(holder, region)).max().unwrap_or(Writes::None);
-    Choice { region, obstacle: obstacle(member, region), loss, loss_of_others: Writes::None, taken_down: None }
+    Choice {
+        region,
+        obstacle: obstacle(member, region),
+        loss,
+        loss_of_others: Writes::None,
+        taken_down: None,
+        rank: member[region].rank,
+    }
 }
 
 fn obstacle(member: &ServiceState, id: RegionId) -> Option<Obstacle> {

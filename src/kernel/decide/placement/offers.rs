@@ -72,8 +72,7 @@ pub(crate) fn offered_choices(
     let mut offered: Vec<Choice> = restart.into_iter().chain(choices).filter(has_command).collect();
     // The page recommends none of them, but people take the first. An obstacle may pass, and a loss never does.
     if needs_comparison(&offered, circumstances) {
-        let by_amount = |choice: &Choice| (choice.loss == Writes::BeyondRpo).then_some(member[choice.region].rank);
-        offered.sort_by_key(|choice| (choice.loss, by_amount(choice)));
+        offered.sort_by_key(|choice| choice.rank);
     }
     offered
 }

@@ -43,7 +43,9 @@ use crate::decide::placement::amount::Amount;
 use crate::decide::placement::decided::{DecidedUnit, UnitKey};
 use crate::decide::placement::decision::ServiceDecision;
 use crate::decide::placement::observe::progress::unit_key;
-use crate::decide::placement::service_state::{ACTIVE, Data, Database, RegionId, ServiceState, Traffic, UnitRegionId};
+use crate::decide::placement::service_state::{
+    ACTIVE, Data, Database, RegionId, ServiceState, Traffic, UnitRegionId, Writes,
+};
 use crate::decide::placement::situation::{Losses, ServiceId};
 use crate::decide::placement::work::{RequiredWork, required_work};
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
@@ -64,7 +66,20 @@ impl<'a> Assessment<'a> {
     pub(crate) fn new(unit: Arc<DecidedUnit>, directions: Vec<Direction<'a>>) -> Option<Self> {
         let id = *unit.ids.get(directions.first()?.service())?;
         let (member, decision) = (unit.situation.member(id).clone(), unit.decision.for_service(&unit.situation, id));
-        Some(Self { member, decision, directions, unit, id })
+        let mut assessment = Self { member, decision, directions, unit, id };
+        assessment.rank_by_stated_loss();
+        Some(assessment)
+    }
+
+    /// Ranks the choices beyond the RPO by what a page says that they lose. That includes what the other members have seen.
+    fn rank_by_stated_loss(&mut self) {
+        if self.decision.choices.iter().all(|choice| choice.loss <= Writes::WithinRpo) {
+            return;
+        }
+        let losses: Vec<Amount> = self.member.all().map(|region| self.loss(region)).collect();
+        for choice in &mut self.decision.choices {
+            choice.rank = losses.iter().filter(|loss| **loss < losses[choice.region.0]).count();
+        }
     }
 
     pub(crate) fn required_work(&self) -> RequiredWork {

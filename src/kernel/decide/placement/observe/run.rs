@@ -6,7 +6,7 @@ use crate::decide::context::Inputs;
 use crate::decide::guards::target::data_loss_hold;
 use crate::decide::placement::observe::fault::MIN_SWITCHOVER_TIME;
 use crate::decide::placement::observe::fences::has_source_died;
-use crate::decide::placement::observe::held_up::{is_start_failing, overrun_time};
+use crate::decide::placement::observe::held_up::{is_held_up, is_start_failing, open_steps, overrun_time};
 use crate::decide::placement::observe::parts::{has_target_restarted, lacks_process, machines};
 use crate::decide::placement::observe::progress::{arrived_member, progress};
 use crate::decide::placement::observe::servers::Observed;
@@ -162,6 +162,7 @@ impl<'a> Watch<'a> {
             matches!(progress, MoveProgress::Stuck | MoveProgress::Overdue | MoveProgress::TargetLost)
                 || machines_in(&direction.pair.to) == Machines::Silent
                 || self.router_failing_for().is_some()
+                || is_held_up(inputs, now, run, open_steps(run))
         };
         is_back && lacks_process(inputs, now, direction) && cannot_finish()
     }

@@ -6,10 +6,12 @@ use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::identity::{LostData, lost_data};
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::writers::{
-    has_source_failed_since_promotion, has_source_fallen_idle, is_source_in_use,
+    has_source_failed_since_promotion, has_source_fallen_idle, have_names_come_late, is_source_in_use,
 };
 use crate::decide::placement::offers::Serving;
-use crate::decide::placement::service_state::{ACTIVE, Clients, Data, Database, RegionId, Succession, Traffic, Writes};
+use crate::decide::placement::service_state::{
+    ACTIVE, Application, Clients, Data, Database, RegionId, Succession, Traffic, Writes,
+};
 use crate::decide::regions::stored::{Direction, last_move};
 use crate::journal::state::run::RunLedger;
 use crate::model::Now;
@@ -56,7 +58,12 @@ pub(crate) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
                 && other.serves(ACTIVE)
                 && other.databases.iter().any(|shared| member.databases.contains(shared))
         });
-        return if is_contested && !has_source_fallen_idle(inputs, now, assessment.direction(other_primary)) {
+        let direction = assessment.direction(other_primary);
+        // The active database has had the clients for longer. That counts while it still serves some, or the other none.
+        let is_stray_copy = have_names_come_late(inputs, now, direction)
+            && ((serves_other_member && is_active_in_use(other_primary))
+                || member[other_primary].application == Application::Down);
+        return if is_stray_copy || (is_contested && !has_source_fallen_idle(inputs, now, direction)) {
             Serving::Probably(ACTIVE)
         } else if is_contested || (serves_other_member && is_active_in_use(other_primary)) {
             Serving::Probably(other_primary)
@@ -74,7 +81,9 @@ pub(crate) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
         })
     };
     if let Some(other_primary) = other_primaries.iter().copied().find(serves_other_member) {
-        return Serving::Probably(other_primary);
+        let is_stray_copy =
+            member.serves(ACTIVE) && have_names_come_late(inputs, now, assessment.direction(other_primary));
+        return Serving::Probably(if is_stray_copy { ACTIVE } else { other_primary });
     }
     // A restart leaves the primary that people have made read-only, with all that its clients have written. Of several
     // databases, it may hold only some.
@@ -120,6 +129,8 @@ pub(crate) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
         Some(other_primary) if has_source_failed_since_promotion(inputs, now, assessment.direction(other_primary)) => {
             Serving::Probably(other_primary)
         }
+        // Its writers have paused, as after a restart. The active database has had none since the promotion.
+        Some(other_primary) if !member[other_primary].is_in_use => Serving::Probably(other_primary),
         Some(_) => Serving::Probably(ACTIVE),
         None if member.others().any(|id| member[id].data == Data::Tested && !member.is_proven_test(id)) => {
             Serving::Probably(ACTIVE)

@@ -12,6 +12,8 @@ use crate::model::{Health, MonoTime, Now, Role, Truth};
 
 /// The time without a write after which the active region no longer shows that it has the clients.
 const IDLE_AFTER: Duration = Duration::from_secs(60);
+/// The time after a promotion by hand in which a change of the names counts as part of it.
+const TIME_TO_SEND_NAMES: Duration = Duration::from_secs(30);
 
 /// True if a database in the direction's `from` has taken writes of late, and since `to` was last a standby.
 pub(crate) fn is_source_in_use(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
@@ -32,6 +34,18 @@ pub(super) fn has_source_taken_writes_since_promotion(inputs: Inputs<'_>, now: N
 /// Returns the time of the attempt that has found a standby promoted.
 fn promoted_by(server: &Detector) -> Option<MonoTime> {
     server.replica_at.map(|at| at + server.settings.interval.get()).filter(|_| is_primary(server))
+}
+
+/// True if the names that lead to the direction's `to` came long after its promotion, and `from` took writes until then. A move
+/// by hand sends them at once, so this is a test's copy with a record that has strayed.
+pub(super) fn have_names_come_late(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    let members = direction.sharing(inputs.settings, inputs).chain([direction]);
+    let arrivals = members.filter_map(|member| Observed::new(inputs, now, member).names().led_elsewhere_at());
+    let Some(arrival) = arrivals.min() else { return false };
+    Observed::new(inputs, now, direction).pairs().any(|(source, target)| {
+        promoted_by(target)
+            .is_some_and(|at| source.log_history.writes_between(at + TIME_TO_SEND_NAMES, arrival) >= STEADY_WRITES)
+    })
 }
 
 /// True if the databases in the direction's `to` have gone on taking writes after those in `from` took their last.

@@ -116,7 +116,7 @@ impl Meter<'_> {
         predicted.min(measured.unwrap_or(Amount::Unknown))
     }
 
-    /// Returns what the region that the last move left has missed since.
+    /// Returns what a region has missed since the move that left it.
     fn written_since_move(&self) -> Amount {
         let Some(roles) = self.inputs.ledger.roles.get(self.direction.service()) else { return Amount::Unknown };
         // Of two former primaries, the journal does not say which one left last.
@@ -124,6 +124,21 @@ impl Meter<'_> {
         let is_only =
             former.next().is_some_and(|(region, _)| *region == self.direction.pair.to) && former.next().is_none();
         let Some(moved_at) = roles.moved_at.filter(|_| is_only) else { return Amount::Unknown };
+        // Further moves may have followed the one that left it, if the regions that they left are standbys again.
+        let failover = self.direction.pending(self.inputs.ledger).and_then(|pending| pending.failover.as_ref());
+        let left_by = match failover {
+            Some(id) => self.inputs.ledger.runs.get(id),
+            None => last_move(self.inputs, self.direction),
+        };
+        let has_left_it = |run: &RunLedger| {
+            Direction::named(self.inputs.settings, self.inputs, &run.scenario)
+                .is_some_and(|own| own.pair.from == self.direction.pair.to)
+        };
+        // If the loss of that failover was unknown, so is what its target had more, as after a restore from an older disk.
+        let was_measured = |run: &RunLedger| failover.is_none() || run.predicted_loss.is_some();
+        if left_by.map_or(failover.is_some(), |run| !has_left_it(run) || !was_measured(run)) {
+            return Amount::Unknown;
+        }
         // A server that has gone backwards lacks older writes too.
         if self.observed.targets().any(|target| target.setback.is_some()) {
             return Amount::Unknown;
@@ -136,9 +151,8 @@ impl Meter<'_> {
         // It may also lack what was written between the promotion and the end of the move.
         // The unit's run knows that time also for a former primary, and for a member that has joined its unit late.
         let promoted_at = self.observed.sources().filter_map(|source| source.replica_at).min();
-        let promotions = last_move(self.inputs, self.direction)
-            .into_iter()
-            .flat_map(|run| run.promotions().filter_map(|step| run.steps[step].changed));
+        let promotions =
+            left_by.into_iter().flat_map(|run| run.promotions().filter_map(|step| run.steps[step].changed));
         let moved_at = self.now.mono_of(promotions.fold(moved_at, Ord::min));
         Amount::UpTo(last_write.since(promoted_at.into_iter().fold(moved_at, Ord::min)))
     }
