@@ -360,6 +360,14 @@ mod tests {
     }
 
     #[test]
+    fn late_runs_of_a_region_are_one_message() {
+        let mut pending = [regional_item(1, "P1", "shop"), regional_item(2, "P1", "pay")];
+        pending.iter_mut().for_each(|item| item.notice.kind = NoticeKind::RunOverdue);
+        let notice = next_batch(&pending, false).unwrap().notice;
+        assert_eq!(notice.subject, "P1 us-east-1: 2 scenarios are down, and their runs are late: shop, pay");
+    }
+
+    #[test]
     fn digest_has_the_highest_severity() {
         let pending = [regional_item(1, "P1", "shop"), regional_item(2, "P0", "pay")];
         let notice = next_batch(&pending, false).unwrap().notice;

@@ -72,7 +72,8 @@ pub struct ScenarioView {
     /// The costs of waiting and of failing over; empty while nothing is down.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stakes: Vec<String>,
-    /// The time of the first failed observation.
+    /// The time of the first failed observation. If the service has several regions and the condition is not met, it is the
+    /// start of another outage that has paged, such as behind a wrong record.
     pub outage_start: Option<WallTime>,
     /// During an incident: the time at which the service was back, in whichever region. The incident stays open while
     /// its condition is met.
