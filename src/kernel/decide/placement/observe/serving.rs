@@ -105,8 +105,9 @@ pub(crate) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
     if let Some(fuller) = by_preference.find(|id| member[*id].data == Data::AheadOfActive) {
         return match lost_data(inputs, now, assessment.direction(fuller)) {
             LostData::OfCache => Serving::From(ACTIVE),
+            _ if has_stayed_at_loss(inputs, now, assessment.direction(fuller)) => Serving::From(ACTIVE),
             LostData::Unclear => Serving::Probably(ACTIVE),
-            LostData::OfMainDatabase if was_passed_over(inputs, now, assessment.direction(fuller)) => {
+            LostData::OfMainDatabase if was_passed_over(inputs, assessment.direction(fuller)) => {
                 Serving::Probably(ACTIVE)
             }
             LostData::OfMainDatabase if would_other_member_pay(assessment, fuller) => Serving::Probably(ACTIVE),
@@ -149,10 +150,9 @@ fn would_other_member_pay(assessment: &Assessment<'_>, fuller: RegionId) -> bool
 }
 
 /// True if a person has accepted a loss to run in the direction's `from`, and `to` has not followed it since.
-fn was_passed_over(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
-    let has_moved = direction.pending(inputs.ledger).is_some_and(|pending| pending.reason == PendingReason::Orphaned)
-        && last_move(inputs, direction).is_some_and(|run| run.purpose.allowed_loss().is_some());
-    has_moved || has_stayed_at_loss(inputs, now, direction)
+fn was_passed_over(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {
+    direction.pending(inputs.ledger).is_some_and(|pending| pending.reason == PendingReason::Orphaned)
+        && last_move(inputs, direction).is_some_and(|run| run.purpose.allowed_loss().is_some())
 }
 
 /// True if a person has accepted a loss to stay in the direction's `from`, and its databases have lost nothing since.
