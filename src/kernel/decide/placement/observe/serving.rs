@@ -17,6 +17,10 @@ use crate::journal::state::run::RunLedger;
 use crate::model::Now;
 use crate::model::response::service_roles::PendingReason;
 
+/// Maximum number of runs that are searched for an order to stay. The search is repeated while the conflict lasts, and after a
+/// restart no setback ends it. If the order is older, the page asks for a comparison again.
+const MAX_SEARCHED_RUNS: usize = 1_000;
+
 pub(crate) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Serving {
     let member = &assessment.member;
     let is_primary = |id: &RegionId| member[*id].database == Database::Writable && member[*id].data <= Data::Service;
@@ -163,7 +167,8 @@ fn has_stayed_at_loss(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) ->
     let is_stay_at_loss = |run: &RunLedger| run.is_reinstatement() && run.purpose.allowed_loss().is_some();
     // An order from before a move or a rejoin was about other copies.
     let is_decisive = |run: &RunLedger| is_stay_at_loss(run) || run.has_moved_roles || run.is_reprotect();
-    let mut runs = inputs.ledger.runs.newest(None).take_while(|run| Some(run.started) > went_back_at);
+    let mut runs =
+        inputs.ledger.runs.newest(None).take(MAX_SEARCHED_RUNS).take_while(|run| Some(run.started) > went_back_at);
     runs.find(|run| run.service == *direction.service() && run.abort.is_none() && is_decisive(run))
         .is_some_and(|run| is_stay_at_loss(&run))
 }
