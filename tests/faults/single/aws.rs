@@ -1,6 +1,7 @@
 //! AWS faults: transient errors, refusals, and resources that differ from the plan.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use kernel::event::Command;
 use kernel::model::StepName;
@@ -100,10 +101,13 @@ async fn manually_promoted_replica_is_not_promoted_again() {
     rig.world.moto.inject_fault(read_fault).await.unwrap();
     let mut daemon = rig.start_outage().await.unwrap();
     daemon.wait_for_run("the run", |_| true).await.unwrap();
+    // The server takes writes before RDS reports the promotion. Until that report, the daemon rightly asks for one.
+    rig.world.moto.set_delay("rds_promote_reboot", Duration::from_secs(1)).await.unwrap();
     let params = [("DBInstanceIdentifier", "shop-replica")];
     rig.world.moto.query("rds", BACKUP, "PromoteReadReplica", &params).await.unwrap();
-    wait_until(WAIT_TIMEOUT, "the promotion by hand", async || {
-        rig.world.backup.db.is_in_recovery().await.is_ok_and(|in_recovery| !in_recovery)
+    wait_until(WAIT_TIMEOUT, "the report of the promotion by hand", async || {
+        let state = rig.world.moto.state().await;
+        state.is_ok_and(|state| state["rds"][format!("{BACKUP}/shop-replica")]["is_replica"] == false)
     })
     .await
     .unwrap();
