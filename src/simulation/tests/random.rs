@@ -23,21 +23,28 @@ fn read_test(text: &str, model: &Model) -> Test {
     tests.unwrap_or_else(|diagnostics| panic!("{diagnostics}\n{text}")).remove(0)
 }
 
-/// Reads a file of tests whose names begin with their shapes. `SIM_SHAPE` selects those with a text in their name.
-fn read_list(file: &str) -> impl Iterator<Item = (Test, Model)> + use<> {
+/// Returns the entries of a file of tests whose names begin with their shapes. `SIM_SHAPE` selects those with one of its
+/// comma-separated texts in their name.
+fn read_list(file: &str) -> Vec<String> {
     let text = std::fs::read_to_string(path("src/simulation/tests").join(file)).unwrap();
     let selected = std::env::var("SIM_SHAPE").unwrap_or_default();
-    let is_selected = |entry: &&str| entry.split('"').nth(1).is_some_and(|name| name.contains(&selected));
-    let entries: Vec<String> = text.split("\n[[test]]").skip(1).filter(is_selected).map(str::to_owned).collect();
-    entries.into_iter().map(|entry| {
-        let model = Shape::named(entry.split(['"', ':']).nth(1).expect("a name")).model();
-        (read_test(&format!("[[test]]{entry}"), &model), model)
-    })
+    let is_selected =
+        |entry: &&str| entry.split('"').nth(1).is_some_and(|name| selected.split(',').any(|part| name.contains(part)));
+    text.split("\n[[test]]").skip(1).filter(is_selected).map(str::to_owned).collect()
 }
 
-/// Like [`read_list`], with only a sample unless the run is a full one.
-fn read_sample(file: &str) -> impl Iterator<Item = (Test, Model)> + use<> {
-    read_list(file).step_by(sample_step() as usize)
+fn load_entry(entry: &str) -> (Test, Model) {
+    let model = Shape::named(entry.split(['"', ':']).nth(1).expect("a name")).model();
+    (read_test(&format!("[[test]]{entry}"), &model), model)
+}
+
+/// Returns the names of the tests in a list that `is_as_listed` rejects. It plays only a sample unless the run is a full one.
+fn misplaced(file: &str, is_as_listed: impl Fn(&Test, &Model) -> bool + Sync) -> Vec<String> {
+    let play = |entry: String| {
+        let (test, model) = load_entry(&entry);
+        (!is_as_listed(&test, &model)).then_some(test.name)
+    };
+    on_all_cores(read_list(file).into_iter().step_by(sample_step() as usize), play).into_iter().flatten().collect()
 }
 
 fn script_of(test: &Test) -> Script {
@@ -52,38 +59,33 @@ pub(super) fn is_known(shape: &Shape, history: &str) -> bool {
 
 #[test]
 fn known_wrong_histories_fail() {
-    let mut passing = Vec::new();
-    for (test, model) in read_sample("known_wrong.toml") {
-        let mut history = script_of(&test).play(&model, read_command);
-        // What follows the first finding often shows its cause.
-        history.run_until(test.length);
-        println!("== {}\n{}{:?}\n", test.name, timeline(&history), history.findings());
-        let is_broken = run(&test, &model, read_command)
-            .checks
-            .iter()
-            .any(|check| !check.met && check.expected.starts_with("rule"));
-        if !is_broken {
-            passing.push(test.name);
+    let passing = misplaced("known_wrong.toml", |test, model| {
+        // Only whoever selects a history reads it.
+        if std::env::var_os("SIM_SHAPE").is_some() {
+            let mut history = script_of(test).play(model, read_command);
+            // What follows the first finding often shows its cause.
+            history.run_until(test.length);
+            println!("== {}\n{}{:?}\n", test.name, timeline(&history), history.findings());
         }
-    }
+        run(test, model, read_command).checks.iter().any(|check| !check.met && check.expected.starts_with("rule"))
+    });
     assert!(passing.is_empty(), "these are right now; move them to right.toml: {passing:#?}");
 }
 
 #[test]
 fn right_histories_pass() {
-    let mut failing = Vec::new();
-    for (test, model) in read_sample("right.toml") {
-        let result = run(&test, &model, read_command);
+    let failing = misplaced("right.toml", |test, model| {
+        let result = run(test, model, read_command);
         if !result.passed {
             let unmet: Vec<_> = result.checks.iter().filter(|check| !check.met).collect();
-            let mut history = script_of(&test).play(&model, read_command);
+            let mut history = script_of(test).play(model, read_command);
             if !history.is_over() {
                 history.run_until(test.length);
             }
             println!("== {}\n{}{unmet:?}\n", test.name, timeline(&history));
-            failing.push(test.name);
         }
-    }
+        result.passed
+    });
     assert!(failing.is_empty(), "{failing:#?}");
 }
 
@@ -91,7 +93,7 @@ fn right_histories_pass() {
 #[test]
 fn transcripts_are_unchanged() {
     let mut text = String::new();
-    for (test, model) in read_list("transcripts.toml") {
+    for (test, model) in read_list("transcripts.toml").iter().map(|entry| load_entry(entry)) {
         let result = run(&test, &model, read_command);
         assert!(result.passed, "{}: {:#?}", test.name, result.checks);
         text += &format!("== {}\n{}\n", test.name, timeline(&script_of(&test).play(&model, read_command)));
