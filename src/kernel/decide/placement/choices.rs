@@ -217,9 +217,15 @@ fn candidate(situation: &Situation, working: &[bool], rank: usize) -> Option<Can
         was_tried: regions().any(|region| region.was_tried),
         needs_promotion: regions().any(|region| !matches!(region.database, Database::Writable | Database::Fenced)),
         lacks_clients: present().any(|(member, choice)| !member.has_clients(choice.region)),
+        has_failed_first: regions().any(|region| region.has_failed_first),
         rank,
     };
-    let losses = situation.losses(unit_region, |id, region| situation.member(id)[region].lacks);
+    // Any other choice ends the unit's move for all members, and gives up what each has written to its target.
+    let losses = situation.losses(unit_region, |id, region| {
+        let member = situation.member(id);
+        let at_target = situation.destination_of(member).map(|target| member.writes_only_in(target, region));
+        member[region].lacks.max(at_target.unwrap_or(Writes::None))
+    });
     Some(Candidate { unit_region, taken_down, losses, order })
 }
 

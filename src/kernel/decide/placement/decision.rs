@@ -149,9 +149,10 @@ pub(crate) fn failover_objection(member: &ServiceState, choice: Choice) -> Optio
 fn review(situation: &Situation, choices: &Choices) -> Option<(ServiceId, Ending)> {
     let UnitMove { phase: Phase::Open(id), to } = situation.ongoing? else { return None };
     let is_written_to = is_written_to(situation, to);
-    let alternatives = if is_written_to { Vec::new() } else { choices.of(situation, id) };
-    let lead = situation.member(id);
-    let own = ending(lead, lead.current_move()?, &alternatives);
+    let (lead, own_choices) = (situation.member(id), choices.of(situation, id));
+    let stay = own_choices.iter().find(|choice| choice.region == ACTIVE)?;
+    let alternatives = if is_written_to { &[] } else { own_choices.as_slice() };
+    let own = ending(lead, lead.current_move()?, alternatives, stay.loss_of_others);
     let for_others = || match is_other_target_lost(situation, id) {
         true => Some(ACTIVE),
         false if is_written_to => None,

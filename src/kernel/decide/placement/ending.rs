@@ -41,18 +41,26 @@ pub(crate) enum Ending {
 
 /// Returns the reason to end a move. The first arm that applies counts.
 ///
-/// `alternatives` are the regions to which the service could go instead, the best first.
-pub(super) fn ending(member: &ServiceState, current: Move, alternatives: &[Choice]) -> Option<Ending> {
+/// `alternatives` are the regions to which the service could go instead, the best first. `writes_of_others` are those that
+/// the rest of its unit has made in the target. Their runs end with this one, so those count like the service's own.
+pub(super) fn ending(
+    member: &ServiceState,
+    current: Move,
+    alternatives: &[Choice],
+    writes_of_others: Writes,
+) -> Option<Ending> {
     let serving = other_serving_region(member, current);
     match current.progress {
         _ if have_only_databases_arrived(member, current) => Some(Ending::OnlyDatabasesArrived),
         _ if have_clients_been_sent(current) => None,
         _ if serving.is_some() => serving.map(Ending::OtherServes),
-        _ if is_loss_avoidable(member, current) => Some(Ending::SourceIsBack),
+        _ if is_loss_avoidable(member, current) && writes_of_others == Writes::None => Some(Ending::SourceIsBack),
         _ if has_outage_preceded_switchover(member, current) => Some(Ending::ActiveIsDown),
         _ if has_switchover_lost_source(member, current) => Some(Ending::SourceIsLost),
         _ if is_switchover_too_slow(member, current) => Some(Ending::OutOfTime),
-        _ if has_old_side_overtaken(member, current) => Some(Ending::Overtaken),
+        _ if has_old_side_overtaken(member, current) && writes_of_others <= Writes::WithinRpo => {
+            Some(Ending::Overtaken)
+        }
         _ if needs_new_failover(member, current) => Some(Ending::TargetRestarted),
         MoveProgress::FenceFailed => Some(Ending::FenceFailed),
         MoveProgress::Stuck | MoveProgress::Overdue | MoveProgress::TargetLost => {
@@ -214,10 +222,14 @@ mod tests {
     use crate::decide::placement::examples::{NORTH, WEST, confirmed_outage, healthy, moving};
     use crate::decide::placement::service_state::{Region, Run, Traffic};
 
-    fn ending_of(mut service: ServiceState, current: Move) -> Option<Ending> {
+    fn ending_of(service: ServiceState, current: Move) -> Option<Ending> {
+        ending_beside(service, current, Writes::None)
+    }
+
+    fn ending_beside(mut service: ServiceState, current: Move, writes_of_others: Writes) -> Option<Ending> {
         service.run = Some(Run::Move(current));
         let alternatives = Vec::from_iter(service.all().map(|region| own_choice(&service, region)));
-        ending(&service, current, &alternatives)
+        ending(&service, current, &alternatives, writes_of_others)
     }
 
     fn with_lost_primary() -> ServiceState {
@@ -289,6 +301,17 @@ mod tests {
         let overtaken = moving(MoveKind::Failover, MoveStage::Promoted, MoveProgress::Overtaken);
         assert_eq!(ending_of(healthy(), overtaken), Some(Ending::Overtaken));
         assert_eq!(ending_of(with_lost_primary(), overtaken), None);
+    }
+
+    #[test]
+    fn the_writes_of_other_members_keep_a_move_from_going_back() {
+        let ordered = moving(MoveKind::Ordered, MoveStage::Promoted, MoveProgress::Advancing);
+        let outdated = Move { is_acceptance_outdated: true, ..ordered };
+        assert_eq!(ending_beside(healthy(), outdated, Writes::None), Some(Ending::SourceIsBack));
+        assert_eq!(ending_beside(healthy(), outdated, Writes::WithinRpo), None);
+        let overtaken = moving(MoveKind::Failover, MoveStage::Promoted, MoveProgress::Overtaken);
+        assert_eq!(ending_beside(healthy(), overtaken, Writes::WithinRpo), Some(Ending::Overtaken));
+        assert_eq!(ending_beside(healthy(), overtaken, Writes::BeyondRpo), None);
     }
 
     #[test]

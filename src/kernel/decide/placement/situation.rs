@@ -49,6 +49,11 @@ impl Situation {
         (0..self.members.len()).map(ServiceId)
     }
 
+    /// Returns the target of the unit's move, as a member numbers it.
+    pub(crate) fn destination_of(&self, member: &ServiceState) -> Option<RegionId> {
+        member.region_at(self.ongoing?.to)
+    }
+
     /// Returns for each member whether it works where it is. Another's probe may be the first to show a lost database.
     pub(crate) fn working(&self) -> Vec<bool> {
         let has_database =

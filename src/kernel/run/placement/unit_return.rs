@@ -3,11 +3,10 @@
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Occasion, Request, admit};
 use crate::decide::placement::observe::Assessment;
-use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::service_state::{Traffic, Writes};
 use crate::decide::regions::stored::{Direction, store_roles};
 use crate::model::response::service_roles::SharedMove;
-use crate::model::{EffectKind, HumanDuration, Now, ServiceRoles, Settings};
+use crate::model::{HumanDuration, Now, ServiceRoles, Settings};
 use crate::run::context::RunContext;
 use crate::run::placement::reinstate::{Reinstatement, has_stopped_workloads};
 
@@ -21,9 +20,15 @@ pub(crate) fn departing_members<'a>(
 ) -> Vec<Direction<'a>> {
     let Some(region) = assessment.target_of(direction) else { return Vec::new() };
     let (unit, place) = (&assessment.unit, assessment.member.unit_regions[region.0]);
-    // The operator was shown only what the chosen service's databases lose. One who accepts a loss there also accepts
-    // what the RPO allows in the others. A member that went on would end the return of all.
-    let affordable = if allowed_loss.is_some() { Writes::WithinRpo } else { Writes::None };
+    // The order ends the move of every member, so the operator has been shown what all have written to its target, and all
+    // return. One that was left out would be down behind its fence, and its page would ask to move the unit again (right.toml:
+    // "an order to stay takes the whole unit"). Without a move, only the chosen service's loss was shown. Whoever accepts
+    // that also accepts what the RPO allows in the other databases.
+    let affordable = match allowed_loss {
+        _ if assessment.is_unit_moving_to(region) => Writes::Unknown,
+        Some(_) => Writes::WithinRpo,
+        None => Writes::None,
+    };
     let has_departed = |other: &Direction<'_>| {
         let member = unit.ids.get(other.service()).map(|id| unit.situation.member(*id));
         let Some(target) = member.and_then(|member| Some(member[member.region_at(place)?])) else { return false };
@@ -35,27 +40,6 @@ pub(crate) fn departing_members<'a>(
         }
     };
     direction.moving_along(settings, inputs).into_iter().filter(has_departed).collect()
-}
-
-/// Returns the runs that call back the names of the members which do not return, if the direction's `to` is out of reach.
-///
-/// Such a member has writes there in a database of its own, which only a person gives up. Its name must leave all the
-/// same. Otherwise the shared database would have clients when it comes back, and could not be fenced.
-pub(crate) fn recalls_of_others<'a>(
-    settings: &'a Settings,
-    inputs: Inputs<'_>,
-    now: Now,
-    direction: Direction<'a>,
-    returning: &[Direction<'_>],
-) -> Vec<(Direction<'a>, Reinstatement)> {
-    let is_left_behind = |other: &Direction<'_>| {
-        !evidence(inputs, now, direction).target.answers()
-            && returning.iter().all(|member| member.index != other.index)
-            && !inputs.decider.units().shares_only_traffic(direction.service(), other.service())
-            && other.active_move(inputs.ledger).is_some()
-    };
-    let others = direction.moving_along(settings, inputs).into_iter().filter(is_left_behind);
-    others.filter_map(|other| Some((other, Reinstatement::only(EffectKind::Route, inputs, now, other)?))).collect()
 }
 
 /// Starts the service's own part of the return from the direction's `to`, if it has been enlisted for one.

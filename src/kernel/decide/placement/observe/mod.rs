@@ -105,6 +105,10 @@ impl<'a> Assessment<'a> {
         self.member.others().find(|id| self.direction(*id).index == direction.index)
     }
 
+    pub(crate) fn is_unit_moving_to(&self, region: RegionId) -> bool {
+        self.unit.situation.destination_of(&self.member) == Some(region)
+    }
+
     /// Returns the amount behind [`ServiceState::writes_only_in`].
     pub(crate) fn amount_only_in(&self, holder: RegionId, other: RegionId) -> Amount {
         let reading = &self.unit.readings[self.id.0];
@@ -113,8 +117,8 @@ impl<'a> Assessment<'a> {
         match holder {
             _ if holder == other => Amount::None,
             ACTIVE => reading.lacks[other.0].max(of_others(&self.unit.lacks[&unit_regions[other.0]])),
-            // A service that stays leaves the databases of the others as they are.
-            _ if other == ACTIVE => reading.extra[holder.0],
+            // A service that stays leaves the databases of the others as they are, unless it ends their move.
+            _ if other == ACTIVE && !self.is_unit_moving_to(holder) => reading.extra[holder.0],
             _ => reading.extra[holder.0].max(of_others(&self.unit.extra[&unit_regions[holder.0]])),
         }
     }

@@ -34,7 +34,7 @@ use crate::run::placement::ending::dismiss;
 use crate::run::placement::kept_target::KeptTarget;
 use crate::run::placement::reinstate::Reinstatement;
 use crate::run::placement::take_part::join_unit;
-use crate::run::placement::unit_return::{departing_members, recalls_of_others};
+use crate::run::placement::unit_return::departing_members;
 use crate::run::start::{bind_plan, enlist_services};
 use crate::wording::commands::{DaemonRefusal, MoveAnswer, MoveRefusal};
 use crate::wording::views::RecordText;
@@ -74,7 +74,6 @@ pub(crate) fn reinstate(
     let left = assessment.directions.iter().find(|direction| direction.pair.to == run.leaves);
     let members =
         left.map_or_else(Vec::new, |left| departing_members(cx.settings, inputs, &assessment, *left, allowed_loss));
-    let recalls = left.map_or_else(Vec::new, |left| recalls_of_others(cx.settings, inputs, now, *left, &members));
     let change = plan_change(cx.decider, cx.runs, first.scenario, &run.plan);
     if let Some(agreed) = with_smaller_loss(cx, now, by, &change, command)
         && let Ok(answer) = reinstate(cx, now, by, first, agreed.allowed_loss(), &agreed)
@@ -88,7 +87,7 @@ pub(crate) fn reinstate(
     };
     let result = lead.into_iter().chain(replaced).try_for_each(|run| replace_run(cx, now, &run, &by, region));
     earlier.keep_if_refused(cx, now, result)?;
-    for member in members.iter().chain(recalls.iter().map(|(member, _)| member)) {
+    for member in &members {
         if let Some(own) = cx.journal.ledger().active_run_of(member.service()).map(|run| run.id.clone()) {
             dismiss(cx, now, &own, superseded_by(&by, region));
         }
@@ -103,14 +102,9 @@ pub(crate) fn reinstate(
         }
     }
     let purpose = Purpose::Reinstate { by, allow_data_loss: allowed_loss.map(HumanDuration::get) };
-    let run = run.start(cx, now, admitted, purpose.clone());
+    let run = run.start(cx, now, admitted, purpose);
     let run = run.ok_or_else(|| Refusal::new(DaemonRefusal::JournalNotWritable))?;
     enlist_services(cx, now, &members, &run);
-    for (member, recall) in recalls {
-        if let Ok(admitted) = admit(cx.inputs(), now, Request::new(Occasion::Reinstate, member.scenario)) {
-            recall.start(cx, now, admitted, purpose.clone());
-        }
-    }
     let cost = cost_of(cx.inputs(), now, &assessment, ACTIVE);
     Ok(Answer::for_run(MoveAnswer::Stays { run: &run, service, region, cost: &cost }, &run))
 }
