@@ -11,6 +11,7 @@ use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::alert_state::{is_adoptable, is_being_set_right};
 use crate::decide::placement::observe::control::{take_control, unknown_epoch};
 use crate::decide::placement::observe::evidence::traffic_probes;
+use crate::decide::placement::observe::identity::standbys_ahead_of;
 use crate::decide::placement::observe::moved::{found_elsewhere, is_announced};
 use crate::decide::placement::service_state::{ACTIVE, RegionId, Writes};
 use crate::decide::placement::work::RequiredWork;
@@ -108,7 +109,13 @@ fn record(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, fin
     let key = AlertKey::new(AlertCause::Conflict, service);
     let (importance, alert, subject, roles) = match finding {
         Finding::Moved(region) => {
-            let (roles, old_side) = adopt(cx, now, assessment, region);
+            let (mut roles, old_side) = adopt(cx, now, assessment, region);
+            // After a move, a third region is expected to have a few writes more, and is rejoined all the same. An old
+            // journal has not seen the move. The primary may have lost its data since, and that standby be the last copy.
+            if was_old {
+                let promoted = assessment.direction(region);
+                roles.fuller_copies = standbys_ahead_of(cx.inputs(), now, &assessment.directions, promoted);
+            }
             let to = assessment.name(region);
             let is_by_sentinel = !was_old && is_announced(cx.inputs(), now, assessment, region);
             let fact = match is_by_sentinel {

@@ -357,6 +357,8 @@ fn agreed_region(member: &ServiceState) -> Option<RegionId> {
     let (&[id], None) = (&busy[..], member.current_move()) else { return None };
     let serves = match member[id].database {
         Database::Absent => member[id].traffic == Traffic::Here,
+        // The lost journal may have had a move that never sent the clients. Without the router, only writes show them.
+        Database::Writable if id != ACTIVE && member[id].traffic == Traffic::Unknown => member[id].is_in_use,
         database => database == Database::Writable && member[id].traffic != Traffic::Elsewhere,
     };
     let has_lost_data = id == ACTIVE && member.others().any(|other| member[other].data == Data::AheadOfActive);

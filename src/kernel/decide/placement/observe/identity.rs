@@ -11,7 +11,7 @@ use crate::detect::replication::lineage::{UnknownLoss, has_lost_log_of, same_clu
 use crate::detect::replication::setback::SetbackKind;
 use crate::model::response::service_roles::PendingReason;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{Importance, Now, Role};
+use crate::model::{Importance, Now, RegionName, Role};
 use crate::wording::ServiceFact;
 
 pub(super) fn data(inputs: Inputs<'_>, observed: Observed<'_>, direction: Direction<'_>) -> Data {
@@ -61,6 +61,20 @@ pub(crate) fn track_identities(cx: &mut DecideContext<'_>, now: Now, directions:
 /// True if the direction's `to` is recorded to have data that the active region has lost.
 pub(crate) fn is_fuller_copy(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {
     inputs.ledger.roles.get(direction.service()).is_some_and(|roles| roles.fuller_copies.contains(&direction.pair.to))
+}
+
+/// Returns the regions of `directions` whose standbys have a part of the log that the primaries in `promoted.to` lack.
+pub(crate) fn standbys_ahead_of(
+    inputs: Inputs<'_>,
+    now: Now,
+    directions: &[Direction<'_>],
+    promoted: Direction<'_>,
+) -> BTreeSet<RegionName> {
+    let is_ahead = |other: &&Direction<'_>| {
+        let (primaries, standbys) = (Observed::new(inputs, now, promoted), Observed::new(inputs, now, **other));
+        primaries.targets().zip(standbys.targets()).any(|(primary, standby)| has_lost_log_of(primary, standby))
+    };
+    directions.iter().filter(is_ahead).map(|other| other.pair.to.clone()).collect()
 }
 
 /// Records that the direction's `to` has data that the active region has lost, until it replicates again. The evidence
