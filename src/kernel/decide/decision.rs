@@ -13,10 +13,12 @@ use crate::decide::guards::evaluate::{all_guards, first_blocking_stage, startup_
 use crate::decide::guards::guard::GuardContext;
 use crate::decide::guards::target::{StandbyApplication, lacks_only_application, member_loss_hold, target_guards_with};
 use crate::decide::outlook::predict_outlook;
+use crate::decide::placement::action::Action;
 use crate::decide::placement::advice::{advise, cost_of, with_other_choices};
+use crate::decide::placement::observe::alert_state::is_adoptable;
 use crate::decide::placement::observe::fault::{lossless_plan, unproven_benefit};
 use crate::decide::placement::observe::other_rejoin::awaits_rejoin_by_other;
-use crate::decide::placement::observe::servers::awaits_any_result;
+use crate::decide::placement::observe::servers::{awaits_any_result, has_source_just_returned};
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::service_state::{ACTIVE, Database, OutageStage, Replication, Router, Writes};
 use crate::decide::policy::{effective_mode, plan_duration};
@@ -396,6 +398,12 @@ fn needs_operator(
             !inputs.ledger.runs_of(id).any(|run| run.counts() && run.ended.is_some())
         }
         _ if awaits_any_result(inputs, now, &scenario.service) => false,
+        // People have been paged, and the region may be about to serve. Its parts return one by one, each with a new hold.
+        _ if !inputs.notifier.scenario(index).reasons.is_empty() && has_source_just_returned(inputs, now, index) => {
+            false
+        }
+        // The adoption pages, and closes the incident to which the commands of this page would refer.
+        _ if is_being_adopted(inputs, now, &scenario.service) => false,
         Hold::LagUnknown { .. } | Hold::LagAboveRpo { .. } if awaits_rejoin_by_other(inputs, now, index) => false,
         // The page offers the choices of that service first.
         Hold::ServiceStuck { service, .. } if awaits_any_result(inputs, now, service) => false,
@@ -407,6 +415,12 @@ fn needs_operator(
             inputs.decider.state(index).met_since.is_none_or(|since| since + warm_up <= now.mono)
         }
     }
+}
+
+fn is_being_adopted(inputs: Inputs<'_>, now: Now, service: &ServiceName) -> bool {
+    assess(inputs.settings, inputs, now, service).is_some_and(|assessment| {
+        matches!(assessment.required_work().action, Action::Adopt(_)) && is_adoptable(inputs, &assessment)
+    })
 }
 
 /// Marks the decisions that the previous process recorded as notified. Their notices are in the outbox.

@@ -37,12 +37,19 @@ pub(super) fn track_hanging_commits(cx: &mut DecideContext<'_>, now: Now, index:
             seen: now.mono,
             is_reported: false,
             lacks_choice: false,
+            is_advice_outdated: false,
             reminded_at: None,
         });
         hanging.seen = now.mono;
+        let has_run = has_run(cx.inputs(), probe);
+        hanging.is_advice_outdated |= has_run && lacks_storage(cx.inputs(), probe);
+        let needs_other_command =
+            || !has_run && (hanging.is_advice_outdated || (hanging.lacks_choice && can_move(cx.inputs(), now, probe)));
         let is_due = now.mono.since(hanging.since) >= PAGE_AFTER || lacks_storage(cx.inputs(), probe);
-        if is_due && (!hanging.is_reported || (hanging.lacks_choice && can_move(cx.inputs(), now, probe))) {
-            hanging.is_reported |= page(cx, now, probe, AlertKey::of_hanging_commits(probe));
+        if is_due && (!hanging.is_reported || needs_other_command()) {
+            if page(cx, now, probe, AlertKey::of_hanging_commits(probe)) {
+                (hanging.is_reported, hanging.is_advice_outdated) = (true, false);
+            }
             hanging.lacks_choice = lacks_storage(cx.inputs(), probe) && !can_move(cx.inputs(), now, probe);
         } else if is_reminder_due(cx.inputs(), now, probe, hanging)
             && page(cx, now, probe, reminder_key(probe, now.wall))
@@ -84,6 +91,11 @@ fn is_reminder_due(inputs: Inputs<'_>, now: Now, probe: &ProbeName, hanging: Han
             && open_incident(inputs, &active_directions(inputs.settings, inputs, &scenario.service)).is_none()
     };
     hanging.is_reported && affected_scenario(inputs, probe).is_some_and(is_due)
+}
+
+fn has_run(inputs: Inputs<'_>, probe: &ProbeName) -> bool {
+    affected_scenario(inputs, probe)
+        .is_some_and(|scenario| scenario.regions.is_some() && inputs.ledger.active_run_of(&scenario.service).is_some())
 }
 
 /// True if a plain `failover` would be offered and accepted.

@@ -175,6 +175,9 @@ pub(crate) struct HangingCommits {
     /// True if a move would help, and none within the RPO was possible at the time of the page.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) lacks_choice: bool,
+    /// True if the service has had a run since the page, which has changed its choices.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_advice_outdated: bool,
     /// The time of the reminder whose alert is open.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) reminded_at: Option<WallTime>,

@@ -123,7 +123,12 @@ pub(crate) fn alternatives(inputs: Inputs<'_>, now: Now, run: &RunLedger) -> Adv
     let is_awaited = run.is_reprotect()
         && run.is_failing()
         && open_incident(inputs, &active_directions(inputs.settings, inputs, &run.service)).is_some();
-    if run.is_reinstatement()
+    // A return that has made way for a move is history. To offer it again would undo what a person has just ordered.
+    let has_made_way = || {
+        let is_unit_moving = |assessment: Assessment<'_>| assessment.decision.relocation.destination().is_some();
+        run.is_superseded() || assess(inputs.settings, inputs, now, &run.service).is_some_and(is_unit_moving)
+    };
+    if (run.is_reinstatement() && !has_made_way())
         || is_awaited
         || (run.counts() && !run.is_recovered() && is_outage && !is_undone && !is_finishing())
     {

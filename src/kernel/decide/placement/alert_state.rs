@@ -383,9 +383,9 @@ impl Notified {
         // The record may be this process's own, of a stuck move. That page has offered no way to discard a copy.
         let needs_discard = notified.hindrance == Some(Hindrance::StuckMove)
             && state.ways_out.contains(&WayOut::Reprotect { discard: true });
+        let may_be_down = state.damage.is_down || state.ways_out.contains(&WayOut::BringServerBack);
         (notified.hindrance, notified.damage) = (state.hindrance.clone(), state.damage.clone());
-        notified.ways_out =
-            if moves || needs_discard || state.damage.is_down { Vec::new() } else { state.ways_out.clone() };
+        notified.ways_out = if moves || needs_discard || may_be_down { Vec::new() } else { state.ways_out.clone() };
     }
 }
 

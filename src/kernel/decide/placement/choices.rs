@@ -113,6 +113,7 @@ struct Order {
     was_tried: bool,
     needs_promotion: bool,
     lacks_clients: bool,
+    has_failed_first: bool,
     rank: usize,
 }
 

@@ -37,6 +37,9 @@ pub(crate) struct Circumstances {
     /// True if a move that was given up has left a process stopped in the active region: it still runs in another, or its
     /// start is pending.
     pub(crate) is_process_displaced: bool,
+    /// True if a return to the active region is still at work, and is held up when the RTO has no time left. An order to stay
+    /// would change nothing, and would keep people from the choices that do.
+    pub(crate) has_return_run_out_of_time: bool,
 }
 
 /// What comes before the order of the decision.
@@ -92,7 +95,7 @@ pub(crate) fn way_to_stay(member: &ServiceState, circumstances: Circumstances) -
     if member.run.is_none() && has_all_traffic && circumstances.has_region_to_rejoin {
         return Some(WayToStay::Reprotect { discard: has_copy_ahead(member) });
     }
-    is_stay_contested(member).then_some(WayToStay::Failover)
+    (is_stay_contested(member) && !circumstances.has_return_run_out_of_time).then_some(WayToStay::Failover)
 }
 
 /// True if a command to stay in the active region has anything to do.
@@ -133,10 +136,14 @@ fn is_advisable(member: &ServiceState, circumstances: Circumstances, choice: Cho
         let is_idle_stay = (choice.region, choice.obstacle) == (ACTIVE, Some(Obstacle::Application))
             && (current.stage, current.is_ending) == (MoveStage::Preparing, false)
             && member.others().all(|id| member[id].traffic != Traffic::Here);
-        // A move has been given up in both regions. The pages would send people from one to the other, and back.
+        // A move has been given up in both regions. The pages would send people from one to the other, and back. That ends
+        // once the application works in only one of them.
+        let has_recovered =
+            (member[choice.region].application, member[current.to].application) == (Application::Up, Application::Down);
         let is_circular = member[choice.region].was_tried
             && member[current.to].was_tried
             && member[current.to].database.answers()
+            && !has_recovered
             && !current.is_ending;
         let is_needless_move = choice.region != ACTIVE && (has_own_commands || is_finishing || is_circular);
         is_remedy || is_futile_stay || is_idle_stay || is_needless_move
@@ -168,6 +175,9 @@ fn is_harmless_beside_copy(member: &ServiceState, circumstances: Circumstances, 
         // What the copy is worth shows only when its rejoin has ended.
         false
     } else if way_to_stay(member, circumstances).is_some() {
+        true
+    } else if circumstances.is_active_full && member[choice.region].can_take_over() {
+        // Nobody can write where they are, and this standby has what they wrote there.
         true
     } else if has_writers {
         // A move would be the only command, and so the first. It would give up the database that serves.

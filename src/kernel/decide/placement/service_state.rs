@@ -77,6 +77,8 @@ pub(crate) struct Region {
     /// True if a move there was given up during this outage. The same holds for an application that is not seen to
     /// work, if the last move left it.
     pub(crate) was_tried: bool,
+    /// True if its health check fails, and has failed before that of another standby.
+    pub(crate) has_failed_first: bool,
     /// True for a standby in which some clients would fail, if there is another one in which they would not.
     pub(crate) is_unlike: bool,
     /// Its place when the regions are sorted by their exact loss, and then by the duration of their plans.
@@ -403,6 +405,7 @@ impl Region {
             awaits_rejoin: false,
             is_half_rejoined: false,
             was_tried: false,
+            has_failed_first: false,
             is_unlike: false,
             rank: 0,
         }

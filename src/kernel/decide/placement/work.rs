@@ -292,7 +292,7 @@ fn standby_work(member: &ServiceState, relocation: Relocation, id: RegionId, act
         return None;
     }
     if may_fence(member, id) {
-        return Some(StandbyWork::Fence);
+        return (!may_pass_epoch_to_target(member)).then_some(StandbyWork::Fence);
     }
     let is_calm = match member.outage {
         None => !region.database.takes_writes(),
@@ -309,6 +309,18 @@ fn standby_work(member: &ServiceState, relocation: Relocation, id: RegionId, act
             && (region.database, region.succession) == (Database::Fenced, Succession::Replaced));
     let has_source = active.database.can_serve() && destination.is_none() && !matches!(action, Action::Adopt(_));
     (region.awaits_rejoin && has_source && has_no_clients && is_calm).then_some(StandbyWork::Rejoin)
+}
+
+/// True while a move is about to promote a standby that may follow a third region. A fence writes its epoch to that region, the
+/// standby would copy it, and then refuse the promotion of the older run. So the fence comes just after the promotion
+/// (right.toml: "a fence waits for the promotion").
+fn may_pass_epoch_to_target(member: &ServiceState) -> bool {
+    member.current_move().is_some_and(|current| {
+        let target = member[current.to];
+        (current.progress, current.is_ending) == (MoveProgress::Advancing, false)
+            && target.replication != Replication::FromActive
+            && (target.is_partly_promoted || matches!(target.database, Database::Standby | Database::Unknown))
+    })
 }
 
 /// True if both the traffic and the journal say that a region must not take writes.

@@ -47,6 +47,9 @@ fn is_renewal_due(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, inc
                 | Hold::StartupGrace { .. }
                 | Hold::LowerLayersFirst { .. }
                 | Hold::AfterService { .. }
+                | Hold::CoolDown { .. }
+                | Hold::FailoverLimit { .. }
+                | Hold::Flapping { .. }
         ))
     );
     // An aborted run may try for minutes to undo a step in the lost region.

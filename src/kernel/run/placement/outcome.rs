@@ -43,6 +43,8 @@ const MAX_SAVED_COPIES: usize = 20;
 const NOTE_OUTPUT: &str = "note";
 /// The step output that says what a reprotect has left for an operator, such as a server to remove.
 const FOLLOW_UP_OUTPUT: &str = "follow_up";
+/// The time in which probes with the default settings find that an application has recovered.
+const TIME_TO_SHOW_RECOVERY: Duration = Duration::from_secs(5);
 
 /// Returns the direction that a run belongs to.
 fn direction_of<'a>(settings: &'a Settings, inputs: Inputs<'_>, run: &RunLedger) -> Option<Direction<'a>> {
@@ -229,7 +231,8 @@ fn record_given_up_move(cx: &mut RunContext<'_>, now: Now, direction: Direction<
     }
 }
 
-/// Gives the application the time for its `restart`, and `confirm_for` to recover, as far as the RTO allows.
+/// Gives the application the time for its `restart`, and `confirm_for` to recover, as far as the RTO allows. Its probes get the
+/// time to show that in any case. Otherwise a late return would be followed at once by a page that offers to leave again.
 pub(crate) fn await_application(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, restart: Duration) {
     let directions = active_directions(cx.settings, cx.inputs(), direction.service());
     let Some((owner, incident)) = open_incident(cx.inputs(), &directions) else {
@@ -237,7 +240,7 @@ pub(crate) fn await_application(cx: &mut RunContext<'_>, now: Now, direction: Di
     };
     let wait =
         (restart + owner.scenario.confirm_for.get()).min(time_to_decide(cx.inputs(), now, owner.scenario, incident));
-    delay_failover(cx, now, direction, wait);
+    delay_failover(cx, now, direction, wait.max(owner.scenario.confirm_for.get().min(TIME_TO_SHOW_RECOVERY)));
 }
 
 /// Delays the failover of the present outage, if there is one.

@@ -8,13 +8,15 @@ use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::decision::{decide, next_step};
 use crate::decide::placement::action::Action;
 use crate::decide::placement::advice::{conflict_report, with_outage};
-use crate::decide::placement::alert_state::{AlertState, Hindrance, Notified, Pace, PageReason, reminder_key};
+use crate::decide::placement::alert_state::{
+    AlertState, Hindrance, MIN_DURATION, Notified, Pace, PageReason, reminder_key,
+};
 use crate::decide::placement::conflict::{Conflict, breaks_silence};
 use crate::decide::placement::observe::alert_state::{
     is_being_set_right, observe_alert_state, reportable_conflict, ways_out,
 };
 use crate::decide::placement::observe::evidence::evidence;
-use crate::decide::placement::observe::servers::awaits_any_result;
+use crate::decide::placement::observe::servers::{awaits_any_result, has_source_just_returned};
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::record::probe_traffic;
 use crate::decide::placement::service_state::{ACTIVE, Database, RegionId};
@@ -120,6 +122,12 @@ fn apply_rule(cx: &mut RunContext<'_>, now: Now, case: &Case<'_>, notified: &mut
     let duration = match action {
         // The end of the run has a page of its own.
         Action::EndRun(_) => state.settles_in(page_reason).max(TIME_TO_END_RUN),
+        // The parts of a region that returns answer one by one, and the commands change with each.
+        _ if page_reason == Some(PageReason::OtherCommand)
+            && has_source_just_returned(cx.inputs(), now, case.first().index) =>
+        {
+            state.settles_in(page_reason).max(MIN_DURATION)
+        }
         _ => state.settles_in(page_reason),
     };
     if !has_settled(&mut cx.decide_context(), now, case, notified, duration) {

@@ -14,7 +14,7 @@ use crate::journal::state::run::RunLedger;
 use crate::model::AdjustmentKind::{Start, Stop};
 use crate::model::{
     Arguments, EffectKind, Now, Plan, PlanName, Purpose, RegionName, RunId, RunKind, ScenarioSettings, ServiceRoles,
-    Work,
+    Step, Work,
 };
 use crate::plan::application::scales_beside_promotion;
 use crate::plan::edit::{move_before_promotions, remove_steps};
@@ -89,9 +89,10 @@ impl Reinstatement {
         (!run.plan.steps.is_empty()).then_some(run)
     }
 
-    /// Returns the run that only starts these processes in the direction's `from`.
+    /// Returns the run that only starts these processes in the direction's `from`, and has the steps of one further kind.
     pub(crate) fn starting(
         processes: &[&Process],
+        further: Option<EffectKind>,
         inputs: Inputs<'_>,
         now: Now,
         direction: Direction<'_>,
@@ -99,7 +100,8 @@ impl Reinstatement {
         let run = Self::back_from(inputs, now, direction)?;
         let back = direction.reversed(inputs.settings, inputs)?.scenario;
         let mut plan = bind_plan(inputs.settings, back.plan.as_ref(), &Arguments::new())?;
-        remove_steps(&mut plan, |step| processes.iter().all(|process| process.start_step != step.name));
+        let is_start = |step: &Step| processes.iter().any(|process| process.start_step == step.name);
+        remove_steps(&mut plan, |step| !is_start(step) && further.is_none_or(|kind| effect(step) != Some(kind)));
         (!plan.steps.is_empty()).then_some(Self { plan: Plan { steps: plan.steps, ..run.plan }, ..run })
     }
 

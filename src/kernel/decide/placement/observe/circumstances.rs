@@ -10,8 +10,8 @@ use crate::decide::placement::observe::serving::serving;
 use crate::decide::placement::offers::Circumstances;
 use crate::decide::placement::service_state::{ACTIVE, Data, Database, RegionId, Replication};
 use crate::decide::regions::source::{check_overwrite, check_source};
-use crate::model::{EffectKind, Now, Step};
-use crate::plan::moves::effect;
+use crate::journal::state::run::RunLedger;
+use crate::model::Now;
 
 pub(crate) fn circumstances(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Circumstances {
     Circumstances {
@@ -23,6 +23,9 @@ pub(crate) fn circumstances(inputs: Inputs<'_>, now: Now, assessment: &Assessmen
         is_active_silent: Observed::new(inputs, now, assessment.direction(ACTIVE)).source() == Database::Down
             && fencing_move(inputs, now, &assessment.directions).is_some_and(|(_, run)| only_makes_read_only(run)),
         is_process_displaced: is_process_displaced(inputs, now, assessment),
+        has_return_run_out_of_time: has_return_failed(inputs, now, assessment)
+            && assessment.member.outage.is_some_and(|outage| outage.is_late)
+            && !inputs.ledger.active_run_of(assessment.service()).is_some_and(RunLedger::is_parked),
     }
 }
 
@@ -61,16 +64,11 @@ fn is_active_likely_to_fail(inputs: Inputs<'_>, now: Now, assessment: &Assessmen
         })
 }
 
-/// True if a return to the active region only waits for an application that does not come up. The command to stay would
-/// order the same again.
+/// True if customers are down, and a return to the active region does not get on. The command to stay would order the same
+/// again.
 fn has_return_failed(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> bool {
     let run = inputs.ledger.active_run_of(assessment.service()).filter(|run| run.is_reinstatement());
-    let is_for_application = |step: &Step| matches!(effect(step), None | Some(EffectKind::Scale | EffectKind::Verify));
-    assessment.member.outage.is_some()
-        && run.is_some_and(|run| {
-            open_steps(run).all(|step| is_for_application(&run.plan.steps[step]))
-                && is_held_up(inputs, now, run, open_steps(run))
-        })
+    assessment.member.is_down() && run.is_some_and(|run| is_held_up(inputs, now, run, open_steps(run)))
 }
 
 fn is_fuller_copy_being_overwritten(inputs: Inputs<'_>, assessment: &Assessment<'_>) -> bool {

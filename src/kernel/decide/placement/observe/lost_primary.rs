@@ -20,11 +20,7 @@ pub(crate) fn fails_for_lost_primary(
     probe: &ProbeName,
 ) -> bool {
     let Some(application) = inputs.monitor.detector(probe) else { return false };
-    let before_restart = || {
-        let recorded = *inputs.ledger.roles.get(&scenario.service)?.first_failure.as_ref()?.healthy_at.get(probe)?;
-        (recorded <= now.wall).then(|| now.mono_of(recorded))
-    };
-    let healthy_at = application.last_up.or_else(before_restart);
+    let healthy_at = healthy_at(inputs, now, scenario, application);
     let (Some(healthy_at), Some(failing_since)) = (healthy_at, application.failing_since()) else { return false };
     let has_failed_with = |primary: &Detector| {
         let uncertainty = application.settings.interval.get() + fall_budget(&primary.settings);
@@ -34,6 +30,37 @@ pub(crate) fn fails_for_lost_primary(
     primaries.any(has_failed_with)
         && (application.fails_with_answer() || standby_needs_writer(inputs.settings, scenario))
         && !does_other_standby_pass(inputs, now, scenario, failing_since + fall_budget(&application.settings))
+}
+
+/// Returns the last time at which a standby's check has passed, also before the daemon restarted.
+fn healthy_at(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, check: &Detector) -> Option<MonoTime> {
+    check.last_up.or_else(|| {
+        let failure = inputs.ledger.roles.get(&scenario.service)?.first_failure.as_ref()?;
+        let recorded = *failure.healthy_at.get(&check.settings.name)?;
+        (recorded <= now.wall).then(|| now.mono_of(recorded))
+    })
+}
+
+/// True if the check in the direction's `to` has missed an attempt that the check of another standby has passed.
+///
+/// Checks that need the primary all fail with it. One that failed before the others may have a fault of its own, although
+/// the difference is too small to rule its region out.
+pub(super) fn has_failed_first(
+    inputs: Inputs<'_>,
+    now: Now,
+    directions: &[Direction<'_>],
+    direction: Direction<'_>,
+) -> bool {
+    let checks = |own: Direction<'_>| {
+        application_probes(inputs.settings, own.scenario).into_iter().filter_map(|probe| inputs.monitor.detector(probe))
+    };
+    let passed_at = |check: &Detector| healthy_at(inputs, now, direction.scenario, check);
+    let others = directions.iter().filter(|other| other.index != direction.index);
+    let Some(other_passed_at) = others.flat_map(|other| checks(*other)).filter_map(passed_at).max() else {
+        return false;
+    };
+    checks(direction)
+        .any(|check| passed_at(check).is_none_or(|at| at + check.settings.interval.get() <= other_passed_at))
 }
 
 /// True if the check of another standby has passed after this time. It lacks the same primary, so the check does not

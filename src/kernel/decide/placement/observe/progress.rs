@@ -95,12 +95,12 @@ fn has_last_run_promoted(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {
 }
 
 /// True if the direction's `to` may look like a primary only because it once was one. That ends when the service's own
-/// move promotes it again, as on the way back before it has rejoined.
+/// move promotes it again, as on the way back before it has rejoined, or at a second attempt after one was given up.
 fn is_stale_primary(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {
     let Some(pending) = direction.pending(inputs.ledger).filter(|pending| pending.is_stale) else { return false };
     let incident = inputs.ledger.open_incident(&direction.scenario.name);
     let run = direction.active_move(inputs.ledger).or_else(|| inputs.ledger.newest_run_of(incident?));
     let has_promoted =
         |run: &RunLedger| run.scenario == direction.scenario.name && run.promotions().all(|step| run.is_done(step));
-    pending.reason != PendingReason::WasActive || !run.is_some_and(has_promoted)
+    !matches!(pending.reason, PendingReason::WasActive | PendingReason::Abandoned) || !run.is_some_and(has_promoted)
 }

@@ -6,6 +6,7 @@ use crate::decide::guards::target::{StandbyApplication, fitness_guards};
 use crate::decide::placement::observe::fault::is_for_application;
 use crate::decide::placement::observe::fences::is_target_cut_off;
 use crate::decide::placement::observe::identity::data;
+use crate::decide::placement::observe::lost_primary::has_failed_first;
 use crate::decide::placement::observe::parts::{has_standby_application_failed, machines};
 use crate::decide::placement::observe::servers::{Observed, missing_databases};
 use crate::decide::placement::observe::standing::standing;
@@ -47,7 +48,7 @@ pub(super) fn observe_region(
     let mut region = Region {
         is_partly_promoted: database == Database::Writable && !observed.is_target_all_writable(),
         is_lost_primary: database == Database::Down
-            && observed.was_target_primary()
+            && (observed.was_target_primary() || was_lost_in_conflict(inputs, observed, direction))
             && !has_source_taken_writes_since_promotion(inputs, now, direction),
         data: data(inputs, observed, direction),
         replication,
@@ -57,6 +58,7 @@ pub(super) fn observe_region(
         awaits_rejoin: direction.pending(inputs.ledger).is_some(),
         is_half_rejoined: replication != Replication::FromActive && is_being_overwritten(inputs, now, direction),
         was_tried: direction.was_tried(inputs, directions) || is_doubtful,
+        has_failed_first: application == Application::Down && has_failed_first(inputs, now, directions, direction),
         is_unlike: is_unlike(&direction) && !database.takes_writes() && !directions.iter().all(is_unlike),
         ..Region::new(database, traffic)
     };
@@ -69,6 +71,14 @@ pub(super) fn observe_region(
         .is_some_and(|pending| (pending.reason, pending.consent) == (PendingReason::Abandoned, Consent::Given));
     region.is_in_use = measurement.is_in_use && !is_disowned;
     (region, measurement)
+}
+
+/// True if the databases in the direction's `to` have not answered this process, and an earlier one has left a conflict
+/// open without having seen them fail as standbys. They may be the second primary that the conflict was about.
+fn was_lost_in_conflict(inputs: Inputs<'_>, observed: Observed<'_>, direction: Direction<'_>) -> bool {
+    observed.targets().all(|target| target.role().is_none())
+        && direction.pending(inputs.ledger).is_none()
+        && inputs.ledger.roles.get(direction.service()).is_some_and(|roles| roles.conflict.is_some())
 }
 
 /// True if a reprotect of any member has begun to overwrite the databases in the direction's `to`, and has its source.

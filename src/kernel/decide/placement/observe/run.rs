@@ -282,6 +282,7 @@ impl<'a> Watch<'a> {
         } else if self.is_overdue() {
             MoveProgress::Overdue
         } else if is_stopped
+            || self.waits_in_vain_beside_source()
             || self.router_failing_for().max(self.start_failing_for()) >= Some(self.patience(MIN_PATIENCE_WITH_CALL))
         {
             MoveProgress::Stuck
@@ -302,6 +303,19 @@ impl<'a> Watch<'a> {
             && self.observed().source() == Database::Writable
             && self.observed().names().application(&direction.pair.from) == Health::Down
             && directions.iter().any(|other| Observed::new(inputs, now, *other).target_follows())
+    }
+
+    /// True if the application does not come up in the target, and the lost region is back with one that does.
+    ///
+    /// Its restart has left the old database held, and no hold is lifted beside a move. The customers would wait there until
+    /// the move is overdue, which takes most of the RTO (right.toml: "a held region does not wait").
+    fn waits_in_vain_beside_source(self) -> bool {
+        let (run, observed) = (self.run, self.observed());
+        run.replication.iter().any(|evidence| evidence.down_since.is_some())
+            && !run.has_routed()
+            && observed.source() == Database::Fenced
+            && observed.names().application(&self.direction.pair.from) == Health::Up
+            && self.awaits_only_failing_checks()
     }
 
     /// True if the run has nothing to do but wait for health checks, and those have had their time.

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
+use crate::decide::placement::alert_state::MIN_DURATION;
 use crate::decide::placement::observe::names::Names;
 use crate::decide::placement::service_state::{Database, Traffic};
 use crate::decide::regions::parts::promotions;
 use crate::decide::regions::stored::{Direction, active_directions, last_run_end};
 use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::check_lineage;
+use crate::model::indexes::ScenarioIndex;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{
     CauseKind, Condition, Epoch, Health, MonoTime, Now, ProbeName, RegionName, Role, ServiceName, Symptom,
@@ -249,6 +251,15 @@ impl<'a> Observed<'a> {
 pub(crate) fn awaits_any_result(inputs: Inputs<'_>, now: Now, service: &ServiceName) -> bool {
     let mut directions = active_directions(inputs.settings, inputs, service).into_iter();
     directions.any(|direction| Observed::new(inputs, now, direction).awaits_results())
+}
+
+/// True if a database that the scenario leaves answers again, and has not done so for long enough to count.
+pub(crate) fn has_source_just_returned(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> bool {
+    let has_returned = |source: &Detector| {
+        source.last_up > source.last_bad && source.last_bad.is_some_and(|at| now.mono.since(at) < MIN_DURATION)
+    };
+    Direction::at(inputs.settings, index)
+        .is_some_and(|direction| Observed::new(inputs, now, direction).sources().any(has_returned))
 }
 
 /// Returns the service's record if it leads to none of its regions.

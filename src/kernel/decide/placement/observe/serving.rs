@@ -38,17 +38,8 @@ pub(crate) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
         .copied()
         .filter(|id| member.serves(*id) || (member.clients(*id) == Clients::AtOther && shows_life(*id)));
     if let Some(other_primary) = with_clients.min_by_key(|id| (!member[*id].is_in_use, member[*id].rank)) {
-        // A finished move has left this primary, and the record was set back to it since. It lacks all that the
-        // customers have written after that move, so to keep it may cost far more than to leave it again.
-        let pending = assessment.direction(other_primary).pending(inputs.ledger);
-        // That does not hold once the active database has lost those writes too.
-        let has_active_gone_back = member[other_primary].data == Data::AheadOfActive
-            || Observed::new(inputs, now, assessment.direction(ACTIVE)).has_source_gone_back();
-        if member[other_primary].succession == Succession::Replaced
-            && !has_active_gone_back
-            && pending.is_some_and(|pending| pending.reason == PendingReason::WasActive || pending.failover.is_some())
-            && is_primary(&ACTIVE)
-        {
+        if is_primary(&ACTIVE) && is_former_primary(inputs, now, assessment, other_primary) {
+            let pending = assessment.direction(other_primary).pending(inputs.ledger);
             // Without log positions its own writes are unknown, but it has not had the clients for as long.
             let served_for = pending.and_then(|pending| Some(Amount::UpTo(now.wall.since(pending.served_since?))));
             let has_fewer = member[other_primary].extra == Writes::Unknown
@@ -57,11 +48,7 @@ pub(crate) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
         }
         let is_contested =
             member[ACTIVE].traffic != Traffic::Elsewhere && member.outage.is_none() && is_active_in_use(other_primary);
-        let serves_other_member = assessment.unit.situation.members.iter().any(|other| {
-            other[ACTIVE].traffic == Traffic::Here
-                && other.serves(ACTIVE)
-                && other.databases.iter().any(|shared| member.databases.contains(shared))
-        });
+        let serves_other_member = does_active_serve_other_member(assessment);
         let direction = assessment.direction(other_primary);
         // The active database has had the clients for longer. That counts while it still serves some, or the other none.
         let is_stray_copy = have_names_come_late(inputs, now, direction)
@@ -84,7 +71,8 @@ pub(crate) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
                 && other.databases.iter().any(|shared| member.databases.contains(shared))
         })
     };
-    if let Some(other_primary) = other_primaries.iter().copied().find(serves_other_member) {
+    let has_claim = |id: &RegionId| !is_primary(&ACTIVE) || !is_former_primary(inputs, now, assessment, *id);
+    if let Some(other_primary) = other_primaries.iter().copied().filter(serves_other_member).find(has_claim) {
         let is_stray_copy =
             member.serves(ACTIVE) && have_names_come_late(inputs, now, assessment.direction(other_primary));
         return Serving::Probably(if is_stray_copy { ACTIVE } else { other_primary });
@@ -99,7 +87,9 @@ pub(crate) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
             && member.clients(*id) == Clients::AtOther
     };
     if let Some(other_primary) = member.others().find(has_paused) {
-        return Serving::Probably(other_primary);
+        // That one serves nobody now, so the database to which another member's customers write comes first.
+        let is_needed = does_active_serve_other_member(assessment) && is_active_in_use(other_primary);
+        return Serving::Probably(if is_needed { ACTIVE } else { other_primary });
     }
     if member.outage.is_some() || !is_primary(&ACTIVE) || member[ACTIVE].traffic == Traffic::Elsewhere {
         return Serving::Nowhere;
@@ -142,6 +132,26 @@ pub(crate) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
         }
         None => Serving::From(ACTIVE),
     }
+}
+
+/// True if a finished move has left this primary. A record may lead to it all the same. It lacks all that the customers have
+/// written after that move, so to keep it may cost far more than to leave it again. That does not hold once the active
+/// database has lost those writes too.
+fn is_former_primary(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, id: RegionId) -> bool {
+    let (region, pending) = (assessment.member[id], assessment.direction(id).pending(inputs.ledger));
+    region.succession == Succession::Replaced
+        && pending.is_some_and(|pending| pending.reason == PendingReason::WasActive || pending.failover.is_some())
+        && region.data != Data::AheadOfActive
+        && !Observed::new(inputs, now, assessment.direction(ACTIVE)).has_source_gone_back()
+}
+
+/// True if a service with one of the same databases has its clients in the active region, and serves them.
+fn does_active_serve_other_member(assessment: &Assessment<'_>) -> bool {
+    assessment.unit.situation.members.iter().any(|other| {
+        other[ACTIVE].traffic == Traffic::Here
+            && other.serves(ACTIVE)
+            && other.databases.iter().any(|shared| assessment.member.databases.contains(shared))
+    })
 }
 
 /// True if another service of the unit would pay for a move to the fuller copy with a database that is whole.

@@ -2,6 +2,8 @@
 //!
 //! Log positions are the evidence. Without them, the time for which a server could have taken writes is the bound.
 
+use std::time::Duration;
+
 use crate::decide::context::Inputs;
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::observe::progress::{progress, unit_left_at};
@@ -23,6 +25,8 @@ use crate::model::{EffectKind, Health, MonoTime, Now, Role, Symptom};
 /// The number of observations with new writes that this daemon's own cannot explain: an epoch, and a test of the
 /// promotion.
 pub(super) const STEADY_WRITES: usize = 3;
+/// A restart that takes less than this is over before people could have moved the service.
+const BRIEF_RESTART: Duration = Duration::from_secs(30);
 
 /// The amounts behind the fields of [`Region`] that have the same names.
 pub(super) struct Measurement {
@@ -240,8 +244,17 @@ impl Meter<'_> {
                 && (member.index == self.direction.index
                     || self.inputs.decider.units().shares_database(member.service(), self.direction.service()))
         };
+        // A primary that took the clients' writes until it restarted a moment ago has given nobody a reason or the time to
+        // move. To end its hold only restores what was there before (right.toml: "a hold ends behind a silent router").
+        let has_only_restarted = || {
+            source.has(Symptom::Held)
+                && self.region.traffic == Traffic::Unknown
+                && self.observed.names().is_router_silent()
+                && source.log_history.writes_since(self.now.mono.minus(BRIEF_RESTART)).0 >= STEADY_WRITES
+        };
         !self.region.database.answers()
             && !is_seen
+            && !has_only_restarted()
             && source.is_fenced()
             && matches!(self.region.traffic, Traffic::Here | Traffic::Unknown)
             && self.observed.source() == Database::Fenced

@@ -126,7 +126,7 @@ fn choose_run(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Opti
         && member.current_move().is_none()
         && member.others().all(|id| !member.has_clients(id));
     if is_in_place && !stopped.is_empty() && member.others().all(|id| !member[id].database.takes_writes()) {
-        return Reinstatement::starting(&stopped, inputs, now, assessment.direction(ACTIVE));
+        return Reinstatement::starting(&stopped, None, inputs, now, assessment.direction(ACTIVE));
     }
     let may_have_traffic = |id: &RegionId| match member[*id].traffic {
         Traffic::Here => member[ACTIVE].database != Database::Writable,
@@ -147,6 +147,10 @@ fn choose_run(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Opti
     };
     match rival.map(|id| assessment.direction(id)).or_else(fencing) {
         Some(direction) => Reinstatement::back_from(inputs, now, direction),
+        // A reboot leaves the databases held and the processes stopped. One order ends both.
+        None if missing == EffectKind::Promote && !stopped.is_empty() => {
+            Reinstatement::starting(&stopped, Some(missing), inputs, now, assessment.direction(ACTIVE))
+        }
         None => Reinstatement::only(missing, inputs, now, assessment.direction(ACTIVE)),
     }
 }
