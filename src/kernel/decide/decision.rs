@@ -319,7 +319,14 @@ pub(crate) fn announce(
             let key = if needs_rejoin { REJOIN_FIRST } else { reason.name() };
             let is_new = !cx.notifier.scenario(index).reasons.contains(key);
             let pages = || reason.pages() || needs_rejoin || is_move_possible_again(cx.inputs(), now, scenario, reason);
-            if is_new && pages() && needs_operator(cx.inputs(), now, index, scenario, id, reason) {
+            // People have been paged, and the parts of the region return one by one, each with a new hold. Only a way to
+            // lose nothing cannot wait, because somebody may be about to accept the loss of the last page.
+            let is_premature = || {
+                !needs_rejoin
+                    && !cx.notifier.scenario(index).reasons.is_empty()
+                    && has_source_just_returned(cx.inputs(), now, index)
+            };
+            if is_new && pages() && !is_premature() && needs_operator(cx.inputs(), now, index, scenario, id, reason) {
                 let acts = effective_mode(cx.settings, cx.journal.ledger(), scenario) != Mode::AlertOnly;
                 let guard_cx = GuardContext { inputs: cx.inputs(), now, scenario, incident: None };
                 let advice = if acts { ways_out(guard_cx, id, reason) } else { Advice::default() };
@@ -398,10 +405,6 @@ fn needs_operator(
             !inputs.ledger.runs_of(id).any(|run| run.counts() && run.ended.is_some())
         }
         _ if awaits_any_result(inputs, now, &scenario.service) => false,
-        // People have been paged, and the region may be about to serve. Its parts return one by one, each with a new hold.
-        _ if !inputs.notifier.scenario(index).reasons.is_empty() && has_source_just_returned(inputs, now, index) => {
-            false
-        }
         // The adoption pages, and closes the incident to which the commands of this page would refer.
         _ if is_being_adopted(inputs, now, &scenario.service) => false,
         Hold::LagUnknown { .. } | Hold::LagAboveRpo { .. } if awaits_rejoin_by_other(inputs, now, index) => false,

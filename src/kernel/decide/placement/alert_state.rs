@@ -380,12 +380,11 @@ impl Notified {
         self.was_silenced = is_silenced;
         let moves = matches!(state.ways_out.first(), Some(WayOut::FailOver { to, .. } | WayOut::TakeOver { to }) if to != active);
         let notified = &mut self.state;
-        // The record may be this process's own, of a stuck move. That page has offered no way to discard a copy.
-        let needs_discard = notified.hindrance == Some(Hindrance::StuckMove)
-            && state.ways_out.contains(&WayOut::Reprotect { discard: true });
+        // The record may be this process's own, of a stuck move. That page had no command for what the move has left.
+        let was_stuck_move = notified.hindrance == Some(Hindrance::StuckMove);
         let may_be_down = state.damage.is_down || state.ways_out.contains(&WayOut::BringServerBack);
         (notified.hindrance, notified.damage) = (state.hindrance.clone(), state.damage.clone());
-        notified.ways_out = if moves || needs_discard || may_be_down { Vec::new() } else { state.ways_out.clone() };
+        notified.ways_out = if moves || was_stuck_move || may_be_down { Vec::new() } else { state.ways_out.clone() };
     }
 }
 

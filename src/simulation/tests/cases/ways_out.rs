@@ -119,10 +119,12 @@ fn hold_ends_while_the_standby_is_away_and_pages_nobody() {
 fn hold_stays_if_another_region_may_have_more() {
     let faults: [fn(&mut Case); 3] = [
         |case| case.restore_disk(SHOP, A),
+        // Without writes, nothing shows that the clients are still there.
         |case| {
+            case.given("service shop is idle");
             case.lose(B);
             case.given("router is silent");
-            case.run_for(6);
+            case.run_for(31);
         },
         |case| {
             case.given("service shop is moved by hand to b");
@@ -140,8 +142,13 @@ fn hold_stays_if_another_region_may_have_more() {
 
 #[test]
 fn hold_ends_if_no_other_region_can_have_more() {
-    let faults: [fn(&mut Case); 3] = [
+    let faults: [fn(&mut Case); 4] = [
         |case| case.given("router is silent"),
+        |case| {
+            case.lose(B);
+            case.given("router is silent");
+            case.run_for(6);
+        },
         |case| case.given("traffic of shop is set to b"),
         |case| {
             case.database(SHOP, B, "is promoted");
