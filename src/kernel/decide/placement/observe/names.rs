@@ -167,6 +167,13 @@ impl<'a> Names<'a> {
         here.filter_map(|probe| probe.replica_at).min()
     }
 
+    /// True if a name has led to the direction's `to` since before the service moved away from there.
+    pub(super) fn has_never_left(self) -> bool {
+        self.probes_in(&self.direction.pair.to).any(|probe| {
+            probe.role() == Some(Role::Primary) && probe.replica_at.is_none() && Some(probe.since()) <= self.moved_at()
+        })
+    }
+
     /// True if a name sends no client to the direction's `from`.
     pub(super) fn has_any_left(self) -> bool {
         self.parts.names.iter().any(|name| self.read(name, &self.direction.pair.from) == Traffic::Elsewhere)

@@ -325,12 +325,28 @@ impl Meter<'_> {
         let unnoticed = self.observed.names().probes().map(|probe| probe.settings.interval.get()).max();
         let since = self.now.mono_of(seen).minus(unnoticed.unwrap_or_default());
         // The clients may have been sent back while the server was out of reach, long before it was seen to take writes.
-        let sent_back = self.observed.names().led_elsewhere_at().unwrap_or(since);
+        let sent_back = self.kept_clients_since().or(self.observed.names().led_elsewhere_at()).unwrap_or(since);
         match target.log_history.writes_since(since) {
             _ if target.log_history.is_empty() => Amount::Unknown,
             (0, _) => Amount::None,
             (_, span) => Amount::UpTo(span + since.since(sent_back)),
         }
+    }
+
+    /// Returns the time of the promotion that has replaced the other region, if a name has led there all along.
+    ///
+    /// A member whose application did not come up has joined its unit without moving its name. If the old region was only cut
+    /// off, its clients have written there ever since, also to the databases that it shares.
+    fn kept_clients_since(&self) -> Option<MonoTime> {
+        let Self { inputs, now, direction, .. } = *self;
+        let shares_database =
+            |other: &Direction<'_>| inputs.decider.units().shares_database(direction.service(), other.service());
+        let mut users = direction.sharing(inputs.settings, inputs).filter(shares_database).chain([direction]);
+        let has_never_left = |user: Direction<'_>| {
+            user.is_active(inputs.ledger) && Observed::new(inputs, now, user).names().has_never_left()
+        };
+        let promoted_at = self.observed.sources().filter_map(|source| source.replica_at).min();
+        promoted_at.filter(|_| users.any(has_never_left))
     }
 
     fn written_after_promotion_by_hand(&self, source: &Detector, target: &Detector) -> Amount {
