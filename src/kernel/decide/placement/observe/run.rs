@@ -282,7 +282,7 @@ impl<'a> Watch<'a> {
         } else if self.is_overdue() {
             MoveProgress::Overdue
         } else if is_stopped
-            || self.waits_in_vain_beside_source()
+            || self.is_target_failing_while_source_is_back()
             || self.router_failing_for().max(self.start_failing_for()) >= Some(self.patience(MIN_PATIENCE_WITH_CALL))
         {
             MoveProgress::Stuck
@@ -309,7 +309,7 @@ impl<'a> Watch<'a> {
     ///
     /// Its restart has left the old database held, and no hold is lifted beside a move. The customers would wait there until
     /// the move is overdue, which takes most of the RTO (right.toml: "a held region does not wait").
-    fn waits_in_vain_beside_source(self) -> bool {
+    fn is_target_failing_while_source_is_back(self) -> bool {
         let (run, observed) = (self.run, self.observed());
         run.replication.iter().any(|evidence| evidence.down_since.is_some())
             && !run.has_routed()
