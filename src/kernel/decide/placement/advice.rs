@@ -22,8 +22,8 @@ use crate::decide::placement::offers::{
     way_to_stay,
 };
 use crate::decide::placement::service_state::{
-    ACTIVE, Database, Fitness, MoveKind, MoveProgress, MoveStage, OutageStage, RegionId, Replication, Router, Traffic,
-    Writes,
+    ACTIVE, Database, Fitness, MoveKind, MoveProgress, MoveStage, OutageStage, RegionId, Replication, Router,
+    ServiceState, Traffic, Writes,
 };
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::source::check_source;
@@ -102,40 +102,40 @@ pub(crate) fn other_choices(inputs: Inputs<'_>, now: Now, direction: Direction<'
 
 /// Like [`advise`], for a page about a run. It is empty unless the run has left its service without a primary.
 pub(crate) fn alternatives(inputs: Inputs<'_>, now: Now, run: &RunLedger) -> Advice {
+    let assessment = assess(inputs.settings, inputs, now, &run.service);
+    assessment.map(|assessment| alternatives_to(inputs, now, &assessment, run)).unwrap_or_default()
+}
+
+fn alternatives_to(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, run: &RunLedger) -> Advice {
     // To go on without a target would cause an outage.
     let is_target_down = Direction::named(inputs.settings, inputs, &run.scenario)
         .is_some_and(|direction| run.abort.is_none() && evidence(inputs, now, direction).target == Database::Down);
     let is_outage = is_target_down || run.has_begun_move() || inputs.ledger.open_incident(&run.scenario).is_some();
     // What follows a switchover that has undone itself is decided anew, and has its own pages.
     let is_undone = run.is_planned_switchover() && run.is_aborted_by_failure();
-    // Nothing is quicker than a move that only waits for its record.
-    let is_finishing = || {
-        assess(inputs.settings, inputs, now, &run.service).is_some_and(|Assessment { member, .. }| {
-            member.current_move().is_some_and(|current| {
-                (current.stage, current.progress) == (MoveStage::Routed, MoveProgress::Advancing)
-                    && run.has_routed()
-                    && !current.is_ending
-                    && member.router == Router::Works
-                    && member[current.to].fitness == Fitness::Ready
-            })
-        })
-    };
-    let is_awaited = run.is_reprotect()
-        && run.is_failing()
-        && open_incident(inputs, &active_directions(inputs.settings, inputs, &run.service)).is_some();
+    let is_unfinished_move =
+        run.counts() && !run.is_recovered() && is_outage && !is_undone && !only_awaits_record(&assessment.member, run);
+    let is_awaited_rejoin =
+        run.is_reprotect() && run.is_failing() && open_incident(inputs, &assessment.directions).is_some();
     // A return that has made way for a move is history. To offer it again would undo what a person has just ordered.
-    let has_made_way = || {
-        let is_unit_moving = |assessment: Assessment<'_>| assessment.decision.relocation.destination().is_some();
-        run.is_superseded() || assess(inputs.settings, inputs, now, &run.service).is_some_and(is_unit_moving)
-    };
-    if (run.is_reinstatement() && !has_made_way())
-        || is_awaited
-        || (run.counts() && !run.is_recovered() && is_outage && !is_undone && !is_finishing())
-    {
-        advise(inputs, now, &run.service)
+    let has_made_way = run.is_superseded() || assessment.decision.relocation.destination().is_some();
+    let is_unfinished_return = run.is_reinstatement() && !has_made_way;
+    if (is_unfinished_move || is_awaited_rejoin || is_unfinished_return) && takes_commands(inputs, assessment) {
+        list_offers(inputs, now, assessment)
     } else {
         Advice::default()
     }
+}
+
+/// Nothing is quicker than such a move.
+fn only_awaits_record(member: &ServiceState, run: &RunLedger) -> bool {
+    member.current_move().is_some_and(|current| {
+        (current.stage, current.progress) == (MoveStage::Routed, MoveProgress::Advancing)
+            && run.has_routed()
+            && !current.is_ending
+            && member.router == Router::Works
+            && member[current.to].fitness == Fitness::Ready
+    })
 }
 
 /// Lets the page about a run of a declared service open with its outage, if customers are down.
@@ -165,9 +165,9 @@ pub(crate) fn outage_of<'a>(
 /// Returns the stop of a run with its alternatives. They come first if the move is no longer needed or cannot reach the
 /// clients.
 pub(crate) fn with_alternatives<'a>(inputs: Inputs<'_>, now: Now, run: &RunLedger, reason: &'a str) -> Stop<'a> {
-    let alternatives = alternatives(inputs, now, run);
-    let assessment = assess(inputs.settings, inputs, now, &run.service).filter(|_| !alternatives.is_empty());
-    let reason_to_stay = assessment.and_then(|assessment| {
+    let assessment = assess(inputs.settings, inputs, now, &run.service);
+    let alternatives = assessment.as_ref().map(|own| alternatives_to(inputs, now, own, run)).unwrap_or_default();
+    let reason_to_stay = assessment.filter(|_| !alternatives.is_empty()).and_then(|assessment| {
         let (service, active) = (run.service.clone(), assessment.name(ACTIVE).clone());
         let first = first_offer(inputs, now, &assessment);
         Some(match objection_to_retry(&assessment.member, &assessment.decision, first, run.may_have_promoted())? {
