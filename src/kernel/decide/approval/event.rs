@@ -17,6 +17,7 @@ use crate::decide::placement::observe::assess;
 use crate::decide::placement::observe::fault::unproven_benefit;
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::stored::Direction;
+use crate::decide::replication::replica_veto::replica_veto;
 use crate::journal::lookup::Group;
 use crate::journal::queries::{event_incidents, has_approval_request, is_explained};
 use crate::journal::state::incident::Incident;
@@ -188,7 +189,7 @@ fn build_request(
                 && !inputs.decider.state(candidate.index).lacks_quorum
                 && unproven_benefit(inputs, now, candidate.index).is_none()
                 && restraint(inputs, now, candidate.index).is_none(),
-            blocked: blocking_reason(incident),
+            blocked: blocking_reason(incident).or_else(|| foreseen_veto(inputs, now, candidate)),
             impact: impact(inputs, now, scenario),
         });
     }
@@ -230,6 +231,14 @@ pub(crate) fn blocking_reason(incident: &Incident) -> Option<String> {
         PolicyDecision::Hold(reason) => reason.pages().then(|| reason.to_string()),
         PolicyDecision::Alert | PolicyDecision::AskApproval { .. } | PolicyDecision::Act => None,
     }
+}
+
+/// Returns the veto that will hold a service once its outage is confirmed. An approval does not overrule it, so a request
+/// that another service has made due must not promise to move this one.
+fn foreseen_veto(inputs: Inputs<'_>, now: Now, candidate: &Candidate<'_>) -> Option<String> {
+    let is_confirming =
+        matches!(candidate.incident.policy_decision, Some(PolicyDecision::Hold(Hold::Confirming { .. })));
+    is_confirming.then(|| replica_veto(inputs, now, candidate.scenario))?.map(|veto| veto.to_string())
 }
 
 /// Hashes the plans of an event's incidents up to `newest`. Closed and answered ones are included, so that only a

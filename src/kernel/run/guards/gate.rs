@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::decide::placement::advice::{with_alternatives, with_outage};
 use crate::decide::placement::observe::assess;
+use crate::decide::placement::observe::control::other_daemon;
 use crate::decide::placement::service_state::Writes;
 use crate::detect::detector::Detector;
 use crate::event::EngineEffect;
@@ -136,6 +137,8 @@ pub(crate) fn watch_guards(cx: &mut RunContext<'_>, now: Now, driver: &mut Drive
     let objection = guards.objection(context);
     let grace = match (&objection, context) {
         (Some(objection), CheckContext::Between) => objection.grace,
+        // People have been told that this daemon changes nothing, and the other may be moving the service its own way.
+        _ if other_daemon(cx.journal.ledger(), &run.service).is_some() => return false,
         (None, CheckContext::Stopped(_)) if guards.unread_target(now.mono.minus(guards.grace())).is_none() => {
             guards.grace()
         }
