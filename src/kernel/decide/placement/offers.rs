@@ -203,9 +203,10 @@ fn better_target(member: &ServiceState, decision: &ServiceDecision, region: Regi
     let (offered, target) = (decision.choice(region), decision.choice(current.to));
     let may_not_serve = offered.obstacle.is_some() || (region == ACTIVE && current.is_source_lost);
     let loses_more = offered.loss > Writes::WithinRpo && offered.loss >= target.loss;
-    // The writes at the target show that the clients have arrived, whatever the router says.
+    // The writes at the target show that the clients have arrived, whatever the router says. Their amount is unknown if
+    // the old side has lost data since, and to go back would then give up the last copy of that too.
     let has_taken_over = current.stage >= MoveStage::Promoted
-        && member[current.to].extra == Writes::BeyondRpo
+        && member[current.to].extra >= Writes::BeyondRpo
         && target.obstacle == Some(Obstacle::Router);
     let is_ready =
         member[current.to].fitness == Fitness::Ready && matches!(target.obstacle, None | Some(Obstacle::Stuck));

@@ -7,7 +7,7 @@ use crate::detect::detector::Detector;
 use crate::detect::replication::earlier_lag::KnownGap;
 use crate::detect::replication::setback::{SetbackKind, continues};
 use crate::model::sabotage::{Sabotage, is_broken};
-use crate::model::{Hold, OffsetUnit, ProbeName, Role, Symptom, Writes};
+use crate::model::{Hold, MonoTime, OffsetUnit, ProbeName, Role, Symptom, Writes};
 use crate::wording::detection::{HistoryMismatch, MissingWrites};
 
 /// The reason that the data loss cannot be predicted.
@@ -108,6 +108,22 @@ fn setback_since_stream(primary: &Detector, other: &Detector) -> Option<SetbackK
     primary.setback.as_ref().filter(|setback| Some(setback.at) > other.streamed_at).map(|setback| setback.kind)
 }
 
+/// Returns the time at which the primary's log went back below a copy's `position`. It has used those positions again
+/// since, for writes that the copy never had, so to compare them would hide that loss.
+pub(crate) fn rewritten_since(primary: &Detector, copy: &Detector, position: u64) -> Option<MonoTime> {
+    let is_below = match setback_since_stream(primary, copy)? {
+        SetbackKind::Older { offset } => offset < position,
+        SetbackKind::Replaced => true,
+    };
+    primary.setback.as_ref().filter(|_| is_below).map(|setback| setback.at)
+}
+
+/// Returns the time until which a copy that has the log up to `position` has all of the primary's acknowledged writes.
+pub(crate) fn complete_until(primary: &Detector, copy: &Detector, position: u64) -> Option<MonoTime> {
+    let until = primary.log_history.complete_until(position)?;
+    Some(rewritten_since(primary, copy, position).map_or(until, |since| until.min(since)))
+}
+
 /// True if the primary is no longer the server that the other one was a copy of. `is_original` says whether the other
 /// is the service's cluster, should the two differ.
 pub(crate) fn was_replaced_beside(primary: &Detector, other: &Detector, is_original: bool) -> bool {
@@ -191,8 +207,22 @@ impl Detector {
     }
 
     /// Returns the position at which a promoted server left its primary's log, or the last known position before that.
+    /// What it had received proves nothing if it has lost that since.
     pub(crate) fn forked_at(&self) -> Option<u64> {
         let promoted = self.positions.promoted().map(|(offset, _)| offset);
-        promoted.or_else(|| self.received.as_ref().map(|received| received.proven()))
+        promoted.or_else(|| self.received.as_ref().filter(|_| !self.has_lost_replayed_log()).map(|own| own.proven()))
+    }
+
+    /// True for a former standby that has restarted as a primary, empty or from an old snapshot. A promotion keeps all that
+    /// was replayed.
+    pub(crate) fn has_lost_replayed_log(&self) -> bool {
+        let Some((_, replayed)) = self.received.as_ref().and_then(|received| received.replayed) else { return false };
+        let Some(facts) = self.facts.as_ref().filter(|facts| facts.role == Some(Role::Primary)) else { return false };
+        match self.positions.promoted() {
+            Some((offset, _)) => offset < replayed,
+            // A primary of MySQL counts its own transactions, and a replica those of its source.
+            None if facts.offset_unit == OffsetUnit::Transactions => false,
+            None => self.log_history.last_below(replayed) > self.replica_at,
+        }
     }
 }

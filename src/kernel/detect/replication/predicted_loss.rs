@@ -11,7 +11,7 @@ use std::time::Duration;
 use crate::detect::detector::Detector;
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::known_gap::known_gap;
-use crate::detect::replication::lineage::{UnknownLoss, check_lineage, may_have_returned_with_less, same_cluster};
+use crate::detect::replication::lineage::{UnknownLoss, check_lineage, complete_until, rewritten_since, same_cluster};
 use crate::detect::replication::unseen;
 use crate::model::sabotage::{Harm, Sabotage, is_broken, is_caused};
 use crate::model::{
@@ -143,7 +143,7 @@ impl Monitor {
         if is_detached && standby.streamed_at.is_none() && primary.facts_at.is_some() && received.proven() > end {
             return Err(unmeasured());
         }
-        let until = primary.log_history.complete_until(received.proven()).ok_or_else(unmeasured)?;
+        let until = complete_until(primary, standby, received.proven()).ok_or_else(unmeasured)?;
         Ok((at, Lag { time: at.since(until), bytes: Some(end.saturating_sub(received.proven())) }))
     }
 
@@ -283,10 +283,7 @@ impl Monitor {
         } else if !target.has_shortfall() && self.is_synchronous(scenario, pair, writes, now) {
             return Some(Ok(Duration::ZERO));
         } else {
-            // A log that has gone back below the fork reuses its positions for writes that the target never had.
-            let went_back = source.setback.as_ref().filter(|_| may_have_returned_with_less(source, target));
-            let complete_until = target.forked_at().and_then(|fork| source.log_history.complete_until(fork));
-            complete_until.map(|until| went_back.map_or(until, |setback| until.min(setback.at)))
+            target.forked_at().and_then(|fork| complete_until(source, target, fork))
         };
         let is_observed = source.has_current_facts(now) || source.is_fenced();
         let last_write = match source.log_history.last_write() {
@@ -302,9 +299,8 @@ impl Monitor {
 
     /// True if the standby has every write that the primary had acknowledged at `since`.
     pub(crate) fn has_caught_up(&self, primary: &Detector, standby: &Detector, since: MonoTime) -> bool {
-        let complete_until =
-            standby.received.as_ref().and_then(|received| primary.log_history.complete_until(received.proven()));
-        complete_until >= Some(since) && check_lineage(primary, standby).is_ok()
+        let until = standby.received.as_ref().and_then(|received| complete_until(primary, standby, received.proven()));
+        until >= Some(since) && check_lineage(primary, standby).is_ok()
     }
 
     /// Returns the writes that a failover would lose now, according to both servers' positions; none under synchronous
@@ -327,7 +323,10 @@ impl Monitor {
         let received = unseen::standbys_ahead(self, pair, now).filter_map(|other| Some(other.positions.newest()?.1));
         let end = received.chain(expected).max_by_key(|position| position.offset);
         match (end, standby.positions.newest()) {
-            (Some(end), Some((_, standby_position))) if same_cluster(primary, standby) => {
+            (Some(end), Some((_, standby_position)))
+                if same_cluster(primary, standby)
+                    && rewritten_since(primary, standby, standby_position.offset).is_none() =>
+            {
                 primary.in_own_unit(end.writes_beyond(standby_position))
             }
             _ => Writes::default(),

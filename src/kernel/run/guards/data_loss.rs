@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::decide::regions::stored::Direction;
 use crate::decide::replication::loss::{Comparison, compare_primaries};
 use crate::detect::detector::Detector;
-use crate::detect::replication::lineage::{UnknownLoss, may_have_returned_with_less, same_cluster};
+use crate::detect::replication::lineage::{UnknownLoss, may_have_returned_with_less, same_cluster, was_emptied_beside};
 use crate::journal::state::run::RunLedger;
 use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Harm, Sabotage, is_broken, is_caused};
@@ -59,12 +59,16 @@ impl DirectedPair<'_> {
 impl RunGuards<'_> {
     fn directed_pairs(&self) -> impl Iterator<Item = DirectedPair<'_>> {
         self.scenario.replication.iter().filter_map(|pair| {
+            let (source, target) =
+                (self.inputs.monitor.primary_of(&self.scenario, pair), self.detector(&pair.standby)?);
+            // No fuller copy is recorded during a move, so a source that is replaced meanwhile shows only in its probe.
+            let is_source_replaced = source.is_some_and(|source| was_emptied_beside(source, target));
             Some(DirectedPair {
                 pair,
-                source: self.inputs.monitor.primary_of(&self.scenario, pair),
-                target: self.detector(&pair.standby)?,
+                source,
+                target,
                 stored: self.run.replication.iter().find(|stored| stored.standby == pair.standby),
-                is_fuller: self.inputs.monitor.is_fuller_copy(&pair.standby),
+                is_fuller: is_source_replaced || self.inputs.monitor.is_fuller_copy(&pair.standby),
             })
         })
     }

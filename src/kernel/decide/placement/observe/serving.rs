@@ -13,6 +13,7 @@ use crate::decide::placement::service_state::{
     ACTIVE, Application, Clients, Data, Database, RegionId, Succession, Traffic, Writes,
 };
 use crate::decide::regions::stored::{Direction, last_move};
+use crate::detect::detector::Detector;
 use crate::journal::state::run::RunLedger;
 use crate::model::Now;
 use crate::model::response::service_roles::PendingReason;
@@ -24,7 +25,11 @@ const MAX_SEARCHED_RUNS: usize = 1_000;
 pub(crate) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Serving {
     let member = &assessment.member;
     let is_primary = |id: &RegionId| member[*id].database == Database::Writable && member[*id].data <= Data::Service;
-    let other_primaries: Vec<RegionId> = member.others().filter(is_primary).collect();
+    // To keep a server that has lost the service's data would give all of that up, for the writes of a few minutes.
+    let has_data = |id: &RegionId| {
+        !Observed::new(inputs, now, assessment.direction(*id)).targets().all(Detector::has_lost_replayed_log)
+    };
+    let other_primaries: Vec<RegionId> = member.others().filter(is_primary).filter(has_data).collect();
     let is_active_in_use =
         |beside: RegionId| is_primary(&ACTIVE) && is_source_in_use(inputs, now, assessment.direction(beside));
     let shows_life = |id: RegionId| {

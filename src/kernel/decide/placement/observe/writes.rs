@@ -15,7 +15,7 @@ use crate::decide::regions::stored::{Direction, last_move};
 use crate::decide::replication::loss::{Comparison, compare_primaries};
 use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::{
-    check_lineage, has_lost_log_of, may_have_returned_with_less, was_emptied_beside,
+    check_lineage, has_lost_log_of, may_have_returned_with_less, rewritten_since, was_emptied_beside,
 };
 use crate::detect::replication::setback::SetbackKind;
 use crate::journal::state::run::RunLedger;
@@ -166,7 +166,8 @@ impl Meter<'_> {
         let region = self.region;
         match region.data {
             Data::AheadOfActive => return Amount::Unknown,
-            Data::Empty | Data::Foreign => return Amount::None,
+            Data::Empty => return Amount::None,
+            Data::Foreign => return self.written_to_replacement(),
             Data::Service | Data::Tested => {}
         }
         let per_database = self.observed.pairs().map(|(source, target)| match run {
@@ -189,6 +190,21 @@ impl Meter<'_> {
             },
         });
         per_database.fold(self.written_by_arrived_members(), Ord::max)
+    }
+
+    /// Returns what clients have written to a server that has none of the service's earlier data, as after it was created
+    /// anew. Its writes are theirs only while a name leads there.
+    fn written_to_replacement(&self) -> Amount {
+        if self.region.traffic != Traffic::Here {
+            return Amount::None;
+        }
+        let sent_there = self.observed.names().led_elsewhere_at();
+        let written = |target: &Detector| {
+            let since = target.log_history.first_observed().max(sent_there)?;
+            let (observations, span) = target.log_history.writes_since(since);
+            (observations >= STEADY_WRITES).then_some(Amount::UpTo(span))
+        };
+        self.observed.targets().filter_map(written).max().unwrap_or(Amount::None)
     }
 
     /// Returns what the other members have written to a shared database since they moved there without this service.
@@ -394,7 +410,10 @@ fn has_lost_what_it_received(server: &Detector) -> bool {
 fn written_beyond_fork(source: &Detector, target: &Detector) -> Amount {
     // Positions are comparable only if the other server is known to have followed this log.
     let has_followed = target.received.is_some() || target.cluster.is_some();
-    let fork = target.forked_at().filter(|_| has_followed && check_lineage(source, target).is_ok());
+    let is_comparable = |fork: &u64| {
+        has_followed && check_lineage(source, target).is_ok() && rewritten_since(source, target, *fork).is_none()
+    };
+    let fork = target.forked_at().filter(is_comparable);
     fork.and_then(|fork| source.log_history.time_beyond(fork, &target.log_history)).map_or(Amount::Unknown, Amount::of)
 }
 
