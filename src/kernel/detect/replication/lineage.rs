@@ -207,22 +207,30 @@ impl Detector {
     }
 
     /// Returns the position at which a promoted server left its primary's log, or the last known position before that.
-    /// What it had received proves nothing if it has lost that since.
     pub(crate) fn forked_at(&self) -> Option<u64> {
         let promoted = self.positions.promoted().map(|(offset, _)| offset);
-        promoted.or_else(|| self.received.as_ref().filter(|_| !self.has_lost_replayed_log()).map(|own| own.proven()))
+        promoted.or_else(|| self.received.as_ref().filter(|_| !self.has_begun_new_log()).map(|own| own.proven()))
     }
 
-    /// True for a former standby that has restarted as a primary, empty or from an old snapshot. A promotion keeps all that
-    /// was replayed.
-    pub(crate) fn has_lost_replayed_log(&self) -> bool {
-        let Some((_, replayed)) = self.received.as_ref().and_then(|received| received.replayed) else { return false };
-        let Some(facts) = self.facts.as_ref().filter(|facts| facts.role == Some(Role::Primary)) else { return false };
-        match self.positions.promoted() {
-            Some((offset, _)) => offset < replayed,
-            // A primary of MySQL counts its own transactions, and a replica those of its source.
-            None if facts.offset_unit == OffsetUnit::Transactions => false,
-            None => self.log_history.last_below(replayed) > self.replica_at,
-        }
+    fn replayed(&self) -> Option<u64> {
+        self.received.as_ref()?.replayed.map(|(_, offset)| offset)
+    }
+
+    /// True for a former standby that has restarted as a primary, with a log that ends below what it had replayed. Its
+    /// positions then say nothing about what it has kept, or written since.
+    fn has_begun_new_log(&self) -> bool {
+        // A primary of MySQL counts its own transactions, and a replica those of its source.
+        let has_one_scale = self.facts.as_ref().is_some_and(|facts| facts.offset_unit != OffsetUnit::Transactions);
+        has_one_scale && self.replayed().is_some_and(|own| self.log_history.last_below(own) > self.replica_at)
+    }
+
+    /// True for a former standby that has become a primary without data that it had applied. No promotion loses that.
+    pub(crate) fn has_lost_replayed_data(&self) -> bool {
+        let is_promoted_below = self.positions.promoted().is_some_and(|(offset, _)| Some(offset) < self.replayed());
+        let was_replaced = self
+            .setback
+            .as_ref()
+            .is_some_and(|setback| setback.kind == SetbackKind::Replaced && Some(setback.at) > self.replica_at);
+        self.role() == Some(Role::Primary) && (is_promoted_below || was_replaced)
     }
 }

@@ -136,11 +136,13 @@ impl Monitor {
             // predicts a large loss.
             return writes.trusted_until.and_then(|trusted_until| standby.lag_at(trusted_until)).ok_or_else(unmeasured);
         };
-        // Just after a restart, the primary may have answered only once. A standby beyond that position has either
-        // received later writes, or has a log of its own. Only a stream from the primary tells the two apart.
+        // A standby beyond a position at which this process has seen the primary has either received later writes, or has
+        // a log of its own: the primary may have been restored before this process started, and has used those positions
+        // again since. Only a stream from the primary tells the two apart.
         let is_detached = standby.facts.as_ref().is_some_and(|facts| facts.streaming == Some(false))
             && !is_broken(Sabotage::LineageIgnored);
-        if is_detached && standby.streamed_at.is_none() && primary.facts_at.is_some() && received.proven() > end {
+        let was_ahead = primary.facts_at.is_some() && primary.log_history.last_below(received.proven()).is_some();
+        if is_detached && standby.streamed_at.is_none() && was_ahead {
             return Err(unmeasured());
         }
         let until = complete_until(primary, standby, received.proven()).ok_or_else(unmeasured)?;

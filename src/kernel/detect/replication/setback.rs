@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::{MonoTime, ProbeFacts, Role};
 
-/// The last time that a primary went backwards.
+/// The last time that a primary went backwards, or that a standby of Redis restarted as a primary without its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Setback {
     pub(crate) at: MonoTime,
@@ -31,20 +31,20 @@ pub(super) fn continues(old: &ProbeFacts, new: &ProbeFacts) -> bool {
 impl Setback {
     /// Compares two consecutive reports of one server.
     pub(crate) fn between(before: &ProbeFacts, after: &ProbeFacts, at: MonoTime) -> Option<Self> {
-        if before.role != Some(Role::Primary) {
-            return None;
-        }
         let is_another = before.identity().zip(after.identity()).is_some_and(|(before, after)| before != after);
         let earlier_offset = after.offset.filter(|offset| Some(*offset) < before.offset);
+        let was_primary = before.role == Some(Role::Primary);
         let kind = match before.keys.zip(after.keys) {
-            _ if is_another && continues(before, after) => return None,
-            _ if is_another => SetbackKind::Replaced,
+            _ if was_primary && is_another && continues(before, after) => return None,
+            _ if was_primary && is_another => SetbackKind::Replaced,
+            _ if !was_primary && after.role != Some(Role::Primary) => return None,
             // Redis may count from zero after any restart, so only the keys show what it has kept.
             Some((had, has)) if before.history != after.history => {
                 (earlier_offset.is_some() && has < had.div_ceil(2)).then_some(SetbackKind::Replaced)?
             }
-            _ => SetbackKind::Older { offset: earlier_offset? },
+            _ => SetbackKind::Older { offset: earlier_offset.filter(|_| was_primary)? },
         };
-        Some(Self { at, kind, is_reported: false })
+        // The page is about a primary whose standbys may copy its loss.
+        Some(Self { at, kind, is_reported: !was_primary })
     }
 }

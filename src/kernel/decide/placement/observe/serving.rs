@@ -27,7 +27,7 @@ pub(crate) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
     let is_primary = |id: &RegionId| member[*id].database == Database::Writable && member[*id].data <= Data::Service;
     // To keep a server that has lost the service's data would give all of that up, for the writes of a few minutes.
     let has_data = |id: &RegionId| {
-        !Observed::new(inputs, now, assessment.direction(*id)).targets().all(Detector::has_lost_replayed_log)
+        !Observed::new(inputs, now, assessment.direction(*id)).targets().all(Detector::has_lost_replayed_data)
     };
     let other_primaries: Vec<RegionId> = member.others().filter(is_primary).filter(has_data).collect();
     let is_active_in_use =
@@ -121,7 +121,7 @@ pub(crate) fn serving(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>)
         let has_all_writes = other_primary.extra > Writes::WithinRpo
             && other_primary.lacks == Writes::None
             && other_primary.traffic == Traffic::Unobserved;
-        other_primary.succession == Succession::Current
+        other_primary.succession != Succession::Replaced
             && (other_primary.is_in_use || has_all_writes)
             && !is_active_in_use(*id)
     };

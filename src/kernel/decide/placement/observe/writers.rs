@@ -8,6 +8,7 @@ use crate::decide::placement::observe::writes::STEADY_WRITES;
 use crate::decide::placement::service_state::{Database, Traffic};
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::detect::detector::Detector;
+use crate::model::response::service_roles::PendingReason;
 use crate::model::{Health, MonoTime, Now, Role, Truth};
 
 /// The time without a write after which the active region no longer shows that it has the clients.
@@ -55,11 +56,15 @@ pub(crate) fn has_source_fallen_idle(inputs: Inputs<'_>, now: Now, direction: Di
     })
 }
 
-/// True if clients that find the primary themselves have kept writing to the direction's `to` since `from` was lost.
+/// True if clients that find the primary themselves have kept writing to the direction's `to` since `from` was lost, or
+/// since `to` has restarted as a primary. No move of ours has replaced such a standby, and people may have promoted it so.
 pub(super) fn is_target_used_instead(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
     let observed = Observed::new(inputs, now, direction);
+    let was_standby = direction.pending(inputs.ledger).is_some_and(|pending| pending.reason == PendingReason::Lost);
     let is_used = |(source, target): (&Detector, &Detector)| {
-        source.health() == Some(Health::Down) && target.log_history.writes_since(source.since()).0 >= STEADY_WRITES
+        let source_lost_at = (source.health() == Some(Health::Down)).then(|| source.since());
+        let restarted_at = target.log_history.first_observed().max(target.replica_at).filter(|_| was_standby);
+        restarted_at.or(source_lost_at).is_some_and(|at| target.log_history.writes_since(at).0 >= STEADY_WRITES)
     };
     observed.traffic(&direction.pair.to) == Traffic::Unobserved && observed.pairs().any(is_used)
 }

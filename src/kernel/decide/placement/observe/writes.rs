@@ -17,7 +17,6 @@ use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::{
     check_lineage, has_lost_log_of, may_have_returned_with_less, rewritten_since, was_emptied_beside,
 };
-use crate::detect::replication::setback::SetbackKind;
 use crate::journal::state::run::RunLedger;
 use crate::model::response::service_roles::PendingReason;
 use crate::model::{EffectKind, Health, MonoTime, Now, Role, Symptom};
@@ -399,11 +398,7 @@ fn has_lost_what_it_received(server: &Detector) -> bool {
     let has_less = promoted_at
         .zip(server.received.as_ref())
         .is_some_and(|(promoted_at, received)| promoted_at < received.proven());
-    let was_replaced = server
-        .setback
-        .as_ref()
-        .is_some_and(|setback| setback.kind == SetbackKind::Replaced && Some(setback.at) > server.replica_at);
-    server.role() == Some(Role::Primary) && (has_less || was_replaced)
+    (server.role() == Some(Role::Primary) && has_less) || server.has_lost_replayed_data()
 }
 
 /// Returns what a primary has written since another server left its log.
