@@ -219,8 +219,9 @@ pub(crate) fn lateness_subject(
 /// error usually needs a person, so the page does not wait until the RTO is at risk. The run does not depend on an
 /// optional step.
 ///
-/// An application that starts is expected not to work at first. For its start and its health check, the minute begins at the
-/// end of the estimate, and again with each report of progress.
+/// An application that starts is expected not to work at first, and the command that starts or stops it may hang without
+/// an error. For those and for its health check, the minute begins at the end of the estimate, and again with each report of
+/// progress.
 fn first_failing(inputs: Inputs<'_>, run: &RunLedger, driver: &Driver) -> Option<(MonoTime, StepIndex)> {
     let failing = |index: StepIndex| {
         let (step, activity) = (&run.plan.steps[index], &driver.steps[index]);
@@ -233,9 +234,12 @@ fn first_failing(inputs: Inputs<'_>, run: &RunLedger, driver: &Driver) -> Option
         let has_only_errors = is_unaccepted && activity.last_error.is_some() && activity.progressed.is_none();
         let is_needed = !is_optional(step) && !step.terms.post_recovery;
         let started = activity.started.filter(|_| is_needed && !activity.has_resumed)?;
-        let is_starting = step.terms.adjustment().is_some_and(|own| own.change == AdjustmentKind::Start)
-            && matches!(run.steps[index].state, StepState::Applied(Applied::Accepted { .. }));
-        if is_starting || failure_of_check(inputs, run, driver, index).is_some() {
+        let awaits_application = match (step.terms.adjustment().map(|own| own.change), &run.steps[index].state) {
+            (Some(AdjustmentKind::Start), StepState::Applied(Applied::Accepted { .. })) => true,
+            (Some(AdjustmentKind::Start | AdjustmentKind::Stop), StepState::Intended) => !has_only_errors,
+            _ => failure_of_check(inputs, run, driver, index).is_some(),
+        };
+        if awaits_application {
             let estimate = inputs.ledger.expected_time(&run.plan.name, step);
             let overdue_at = started + overrun_time(inputs, run, index).max(estimate + PATIENCE);
             return Some((overdue_at.max(activity.progressed.unwrap_or(started) + PATIENCE), index));
@@ -245,7 +249,7 @@ fn first_failing(inputs: Inputs<'_>, run: &RunLedger, driver: &Driver) -> Option
     run.step_indexes().filter_map(failing).min()
 }
 
-/// Returns the reason that the probe is down, for a step that waits for it.
+/// Returns the reason that the probe is not up, for a step that waits for it.
 fn failure_of_check<'a>(inputs: Inputs<'a>, run: &RunLedger, driver: &Driver, index: StepIndex) -> Option<&'a Cause> {
     match (&run.plan.steps[index].work, &driver.steps[index].state) {
         (Work::VerifyProbe { probe, .. }, ActivityState::Holding { .. }) => failure_of_probe(inputs, probe),

@@ -1,17 +1,21 @@
 //! Lets one page stand for the moves that are late at the same step. One cause, such as a missing permission in the target
 //! region, can hold up hundreds.
+//!
+//! The causes may also differ. Once the run that has paged gets on, people take the cause for repaired, so a run that is
+//! still late a minute later gets the page that it is owed.
 
 use std::collections::BTreeMap;
 
 use super::notices::{Inputs, demoted};
 use crate::decide::placement::observe::held_up::open_steps;
 use crate::journal::state::run::RunLedger;
-use crate::model::{Notice, RegionName, RouteName, RunId, Severity, StepName};
+use crate::model::time_format::format_clock;
+use crate::model::{MonoTime, Notice, RegionName, RouteName, RunId, Severity, StepName};
+use crate::report::run_schedule::PATIENCE;
 use crate::wording::Addition;
 
-/// The run whose page stands for the others that are late in the same way.
 #[derive(Debug, Default)]
-pub(super) struct LateRuns(BTreeMap<Lateness, RunId>);
+pub(super) struct LateRuns(BTreeMap<Lateness, SharedPage>);
 
 /// What makes such pages repeat each other. Each team is told, and so is the end of the RTO.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,12 +27,25 @@ struct Lateness {
     routes: Option<Vec<RouteName>>,
 }
 
+#[derive(Debug)]
+struct SharedPage {
+    /// The run whose page stands for the others.
+    run: RunId,
+    /// The time at which it was found to have left the step.
+    got_on_at: Option<MonoTime>,
+    /// The pages of the others, which have paged nobody.
+    owed: BTreeMap<RunId, Notice>,
+}
+
 impl LateRuns {
     pub(super) fn filter(&mut self, inputs: Inputs<'_>, target: &RegionName, run: &RunLedger, page: Notice) -> Notice {
-        // Once a run has got on, people take the cause for repaired. One that is still late then needs a page of its own.
-        self.0.retain(|lateness, paged| {
-            inputs.ledger.is_active(paged) && open_step_names(&inputs.ledger.runs[&*paged]) == lateness.steps
-        });
+        self.follow_runs(inputs);
+        for shared in self.0.values_mut() {
+            shared.owed.remove(&run.id);
+        }
+        if inputs.ledger.active_runs().all(|other| other.id == run.id || !other.counts()) {
+            return page;
+        }
         let lateness = Lateness {
             target: target.clone(),
             steps: open_step_names(run),
@@ -36,14 +53,46 @@ impl LateRuns {
             severity: page.severity.clone(),
             routes: page.routes.clone(),
         };
-        if self.0.get(&lateness).is_some_and(|paged| *paged != run.id) {
+        let first = || SharedPage { run: run.id.clone(), got_on_at: None, owed: BTreeMap::new() };
+        let shared = self.0.entry(lateness).or_insert_with(first);
+        if shared.run != run.id && shared.got_on_at.is_none() {
+            shared.owed.insert(run.id.clone(), page.clone());
             return demoted(page);
         }
-        if inputs.ledger.active_runs().all(|other| other.id == run.id || !other.counts()) {
-            return page;
-        }
-        self.0.insert(lateness, run.id.clone());
+        (shared.run, shared.got_on_at) = (run.id.clone(), None);
         Notice { subject: Addition::OthersMayBeLate.after(&page.subject), ..page }
+    }
+
+    /// Returns the pages that are owed. Each stands for the remaining ones in its turn.
+    pub(super) fn take_due(&mut self, inputs: Inputs<'_>) -> Vec<Notice> {
+        self.follow_runs(inputs);
+        let now = inputs.now;
+        let is_due = |shared: &&mut SharedPage| shared.got_on_at.is_some_and(|at| now.mono >= at + PATIENCE);
+        let next_page = |shared: &mut SharedPage| {
+            let (run, page) = shared.owed.pop_first()?;
+            (shared.run, shared.got_on_at) = (run, None);
+            let mut subject = Addition::IsStillLate { since: &format_clock(now.wall, page.at) }.after(&page.subject);
+            if !shared.owed.is_empty() {
+                subject = Addition::OthersMayBeLate.after(&subject);
+            }
+            Some(Notice { subject, at: now.wall, ..page })
+        };
+        self.0.values_mut().filter(is_due).filter_map(next_page).collect()
+    }
+
+    fn follow_runs(&mut self, inputs: Inputs<'_>) {
+        self.0.retain(|lateness, shared| {
+            let at_step = |id: &RunId| {
+                let run = inputs.ledger.runs.get(id).filter(|run| run.ended.is_none());
+                run.filter(|run| open_step_names(run) == lateness.steps)
+            };
+            // A run that has stopped, or is being aborted, has a page of its own.
+            shared.owed.retain(|id, _| at_step(id).is_some_and(|run| !run.is_parked() && run.abort.is_none()));
+            if at_step(&shared.run).is_none() {
+                shared.got_on_at.get_or_insert(inputs.now.mono);
+            }
+            shared.got_on_at.is_none() || !shared.owed.is_empty()
+        });
     }
 }
 

@@ -95,6 +95,7 @@ impl Summaries {
         due.extend(self.returns.take_due(inputs).into_iter().map(|notice| self.fences.filter(inputs, notice)));
         due.extend(self.fences.take_due(inputs));
         due.extend(self.planned.take_due(inputs, &mut self.returns));
+        due.extend(self.late.take_due(inputs));
         due
     }
 }

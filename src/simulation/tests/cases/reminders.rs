@@ -137,6 +137,43 @@ fn runs_that_are_late_at_the_same_step_share_a_page() {
 }
 
 #[test]
+fn a_run_that_is_still_late_gets_its_page_once_the_first_has_got_on() {
+    let mut case = patient_case(Setup { services: 2, ..Setup::default() });
+    let (mut summaries, mut filtered) = (Summaries::default(), 0);
+    let mut late_pages_in = |case: &mut Case, seconds| {
+        let mut sent = Vec::new();
+        for _ in 0..seconds {
+            case.run_for(1);
+            let (engine, now) = (case.engine(), case.history.player.now());
+            for notice in &case.notices()[filtered..] {
+                sent.extend(summaries.filter(engine.settings(), engine.ledger(), now, Notice::clone(notice)));
+            }
+            filtered = case.notices().len();
+            sent.extend(summaries.take_due(engine.settings(), engine.ledger(), now));
+        }
+        sent.retain(|own| own.importance == Importance::Page && own.subject.contains("makes no progress"));
+        Vec::from_iter(sent.into_iter().map(|own| own.subject))
+    };
+    case.given("step route-route53 hangs");
+    case.lose(A);
+    let late = late_pages_in(&mut case, 120);
+    assert!(matches!(&late[..], [only] if only.contains("shop is down")), "{late:#?}");
+
+    case.given("step route-route53 of shop-failover-a-to-b works");
+    let late = late_pages_in(&mut case, 240);
+    let is_owed = |page: &String| page.contains("store is down") && page.contains("has still not succeeded");
+    assert!(matches!(&late[..], [only] if is_owed(only)), "{late:#?}");
+}
+
+#[test]
+fn a_health_check_that_cannot_tell_pages_too() {
+    let mut case = patient_case(Setup { standby: Standby::Cold, ..Setup::default() });
+    case.given("shop-health-b is unknown");
+    case.lose(A);
+    case.expect(180, |case| case.pages("makes no progress: step \"check the health in b\"") == 1);
+}
+
+#[test]
 fn an_offer_to_stay_says_that_the_application_had_failed_there() {
     let mut case =
         patient_case(Setup { standby: Standby::Cold, mode: Mode::Approve, database: "", ..Setup::default() });

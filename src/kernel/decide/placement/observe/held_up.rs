@@ -49,9 +49,9 @@ pub(crate) fn is_start_failing(run: &RunLedger, index: StepIndex) -> bool {
         && !matches!(step.state, StepState::Applied(Applied::Accepted { .. }))
 }
 
-/// Returns the reason that a probe is down.
+/// Returns the reason that a probe is down, or cannot tell.
 pub(crate) fn failure_of_probe<'a>(inputs: Inputs<'a>, probe: &ProbeName) -> Option<&'a Cause> {
-    let detector = inputs.monitor.detector(probe).filter(|detector| detector.health() == Some(Health::Down))?;
+    let detector = inputs.monitor.detector(probe).filter(|detector| detector.health() != Some(Health::Up))?;
     detector.latest.as_ref()?.cause.as_ref()
 }
 
