@@ -326,6 +326,8 @@ impl<'a> ServiceStatus<'a> {
 
     fn predict(&self, status_at: WallTime, now: WallTime) -> Option<WallTime> {
         match (self.activity, self.member) {
+            // A planned move counts as an outage only once a page has said that it stalls.
+            (Activity::Moving(run), _) if run.planned && self.is_down() && self.scenario.incident.is_none() => None,
             (Activity::Moving(run), member) => member.and_then(|own| own.back).or(Some(expected_end(run, now))),
             // The forecast assumes a start at the time of the status, which may be seconds ago.
             (Activity::Waiting | Activity::Queued, Some(member)) => member.back.map(|at| at + now.since(status_at)),

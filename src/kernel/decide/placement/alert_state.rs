@@ -204,7 +204,7 @@ pub(crate) struct Notified {
     was_silenced: bool,
     /// The time since which this process has seen customers down.
     down_since: Option<MonoTime>,
-    /// True once this rule has reported that.
+    /// True once a page or the journal has reported that.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     is_outage_reported: bool,
     /// The time of its last page.
@@ -272,7 +272,7 @@ impl Notified {
                 || (!state.ways_out.is_empty() && state.ways_out.first() != notified.ways_out.first()))
     }
 
-    /// Returns the start of an outage that this rule has reported, and that goes on. The views call the service down for
+    /// Returns the start of an outage that was reported, and that goes on. The views call the service down for
     /// as long, also without an incident. A planned move within its estimate is not reported.
     pub(crate) fn reported_outage(&self) -> Option<MonoTime> {
         self.down_since.filter(|_| self.is_outage_reported)
@@ -314,13 +314,15 @@ impl Notified {
             (_, None) => {}
         }
         self.down_since = state.damage.is_down.then(|| self.down_since.unwrap_or(now));
-        self.is_outage_reported &= state.damage.is_down;
+        // The record of a conflict outlasts a restart.
+        self.is_outage_reported = state.damage.is_down && (self.is_outage_reported || has_open_conflict);
         self.reminded_at = self.reminded_at.filter(|_| state.damage.is_down);
     }
 
     /// Notes a page about the outage or its run. Such a page says nothing about a conflict.
     pub(crate) fn note_page(&mut self, state: &AlertState, has_advice: bool, now: MonoTime) {
         self.paged_at = Some(now);
+        self.is_outage_reported |= has_advice && state.damage.is_down;
         self.note_state(state, has_advice);
     }
 
@@ -339,7 +341,6 @@ impl Notified {
     /// Notes a page of this rule about the outage or its run.
     pub(crate) fn note_reason(&mut self, state: &AlertState, page_reason: PageReason, now: MonoTime) {
         self.note_page(state, true, now);
-        self.is_outage_reported = state.damage.is_down;
         match page_reason {
             PageReason::BlindSpot => self.state.unobserved.clone_from(&state.unobserved),
             PageReason::MissedRto | PageReason::SlowStep => {

@@ -44,8 +44,18 @@ fn a_switchover_is_an_outage_only_once_it_stalls() {
     case.expect(90, |case| case.pages("shop is down in b") == 1);
     let text = outage(&case).unwrap_or_default();
     assert!(text.contains("shop is DOWN in b") && text.contains("the switchover to a"), "{text}");
+    assert!(!promises_a_time(&case));
     case.given("step promote-postgres works");
     case.expect(120, |case| case.is_serving() && outage(case).is_none());
+}
+
+#[test]
+fn a_switchover_that_stops_behind_its_fence_is_down_from_its_page() {
+    let mut case = Case::new(Setup::default());
+    case.given("step route-route53 fails");
+    case.command(switchover(SHOP, B)).expect("started");
+    case.expect(120, |case| case.pages("shop is down in a") > 0);
+    assert!(case.pages("is stopped") > 0 && outage(&case).is_some(), "{}", case.trace());
 }
 
 #[test]
