@@ -138,11 +138,15 @@ impl Monitor {
         };
         // A standby beyond a position at which this process has seen the primary has either received later writes, or has
         // a log of its own: the primary may have been restored before this process started, and has used those positions
-        // again since. Only a stream from the primary tells the two apart.
+        // again since. Only a stream from the primary tells the two apart, or a standby that is seen to follow the primary's
+        // positions, as from an archive of its log.
         let is_detached = standby.facts.as_ref().is_some_and(|facts| facts.streaming == Some(false))
             && !is_broken(Sabotage::LineageIgnored);
-        let was_ahead = primary.facts_at.is_some() && primary.log_history.last_below(received.proven()).is_some();
-        if is_detached && standby.streamed_at.is_none() && was_ahead {
+        let was_ahead = match received.advanced_after {
+            Some(_) => received.proven() > end,
+            None => primary.log_history.last_below(received.proven()).is_some(),
+        };
+        if is_detached && standby.streamed_at.is_none() && primary.facts_at.is_some() && was_ahead {
             return Err(unmeasured());
         }
         let until = complete_until(primary, standby, received.proven()).ok_or_else(unmeasured)?;

@@ -63,6 +63,14 @@ fn silent_link_counts_as_loss_from_first_second() {
     }
 }
 
+#[test]
+fn standby_that_follows_an_archive_has_a_known_loss() {
+    let mut harness = Harness::settled(settings());
+    let from_archive = |second: u64| ProbeFacts { streaming: Some(false), ..standby_facts(second - second % 3) };
+    feed_facts(&mut harness, 3..30, primary_facts, from_archive);
+    assert_eq!(decision_after_outage(harness), "hold:already_run");
+}
+
 /// Replay that is delayed or blocked by a query makes the promotion slower but loses no data.
 #[test]
 fn received_but_unreplayed_log_is_not_loss() {
