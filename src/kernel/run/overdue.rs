@@ -11,7 +11,7 @@ use crate::journal::queries::is_paused;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;
-use crate::model::{AdjustmentKind, Applied, Cause, Importance, MonoTime, NoticeKind, Now, Purpose, WallTime, Work};
+use crate::model::{Applied, Cause, Importance, MonoTime, NoticeKind, Now, Purpose, WallTime, Work};
 use crate::notify::context::Emitter;
 use crate::plan::backup::BackupPlan;
 use crate::plan::critical_path;
@@ -87,7 +87,7 @@ pub(crate) fn timing(cx: &RunContext<'_>, now: Now, driver: &Driver) -> Option<T
         Duration::ZERO => (Deadline::Passed, None),
         left => (Deadline::Ahead, Some(now.mono + left)),
     };
-    let failing = first_failing(cx.inputs(), run, driver);
+    let failing = first_failing(cx.inputs(), now, run, driver);
     let is_paused = is_paused(cx.journal.ledger(), &run.id);
     let holding = failing.filter(|(at, _)| *at <= now.mono && !is_paused);
     let slowest = match is_paused {
@@ -219,10 +219,10 @@ pub(crate) fn lateness_subject(
 /// error usually needs a person, so the page does not wait until the RTO is at risk. The run does not depend on an
 /// optional step.
 ///
-/// An application that starts is expected not to work at first, and the command that starts or stops it may hang without
-/// an error. For those and for its health check, the minute begins at the end of the estimate, and again with each report of
-/// progress.
-fn first_failing(inputs: Inputs<'_>, run: &RunLedger, driver: &Driver) -> Option<(MonoTime, StepIndex)> {
+/// A step may also hang without an error: a job that never ends, a change that never shows, an application that does not
+/// come up. For those, the minute begins at the end of the estimate, and again with each report of progress. A hand-written
+/// plan is timed so only at its health checks, because nothing says how long its actions usually take.
+fn first_failing(inputs: Inputs<'_>, now: Now, run: &RunLedger, driver: &Driver) -> Option<(MonoTime, StepIndex)> {
     let failing = |index: StepIndex| {
         let (step, activity) = (&run.plan.steps[index], &driver.steps[index]);
         let is_unaccepted = matches!(
@@ -234,15 +234,21 @@ fn first_failing(inputs: Inputs<'_>, run: &RunLedger, driver: &Driver) -> Option
         let has_only_errors = is_unaccepted && activity.last_error.is_some() && activity.progressed.is_none();
         let is_needed = !is_optional(step) && !step.terms.post_recovery;
         let started = activity.started.filter(|_| is_needed && !activity.has_resumed)?;
-        let awaits_application = match (step.terms.adjustment().map(|own| own.change), &run.steps[index].state) {
-            (Some(AdjustmentKind::Start), StepState::Applied(Applied::Accepted { .. })) => true,
-            (Some(AdjustmentKind::Start | AdjustmentKind::Stop), StepState::Intended) => !has_only_errors,
-            _ => failure_of_check(inputs, run, driver, index).is_some(),
+        let waiting_since = match &run.steps[index].state {
+            _ if failure_of_check(inputs, run, driver, index).is_some() => Some(started),
+            _ if has_only_errors || !is_paged_by_placement(inputs, run) => None,
+            // Its call may have waited for its turn under a rate limit.
+            StepState::Applied(Applied::Accepted { .. }) => {
+                Some(run.steps[index].changed.map_or(started, |at| now.mono_of(at).max(started)))
+            }
+            // Any other call times out, and is then an error.
+            StepState::Intended if step.work.action().is_some_and(|spec| spec.works) => Some(started),
+            _ => None,
         };
-        if awaits_application {
+        if let Some(since) = waiting_since {
             let estimate = inputs.ledger.expected_time(&run.plan.name, step);
-            let overdue_at = started + overrun_time(inputs, run, index).max(estimate + PATIENCE);
-            return Some((overdue_at.max(activity.progressed.unwrap_or(started) + PATIENCE), index));
+            let overdue_at = since + overrun_time(inputs, run, index).max(estimate + PATIENCE);
+            return Some((overdue_at.max(activity.progressed.unwrap_or(since) + PATIENCE), index));
         }
         has_only_errors.then(|| (started + PATIENCE, index))
     };

@@ -94,7 +94,9 @@ impl Addition<'_> {
             Self::OthersAreDown(services) => &format!("Also down: {}", list_names(services.iter().copied())),
             Self::OthersMayBeDown => "Other services may be down too: `failoverd services`",
             Self::OthersMayBeLate => "Other services may be late at the same step: `failoverd services`",
-            Self::IsStillLate { since } => &format!("That was at {since}, and the step has still not succeeded"),
+            Self::IsStillLate { since } => {
+                &format!("That was at {since}. The step has still not succeeded, perhaps for another reason by now")
+            }
             Self::OthersFollow => "The other services are reported together",
             Self::OthersMayHaveSome => "Other services may have some too: `failoverd services`",
             Self::WasTheLast => "It was the last that this alert waited for",

@@ -31,7 +31,7 @@ struct Lateness {
 struct SharedPage {
     /// The run whose page stands for the others.
     run: RunId,
-    /// The time at which it was found to have left the step.
+    /// The time at which it was found to have left the step, or to be paused.
     got_on_at: Option<MonoTime>,
     /// The pages of the others, which have paged nobody.
     owed: BTreeMap<RunId, Notice>,
@@ -88,7 +88,8 @@ impl LateRuns {
             };
             // A run that has stopped, or is being aborted, has a page of its own.
             shared.owed.retain(|id, _| at_step(id).is_some_and(|run| !run.is_parked() && run.abort.is_none()));
-            if at_step(&shared.run).is_none() {
+            // Whoever pauses a run has dealt with its page.
+            if at_step(&shared.run).is_none_or(|run| run.paused.is_some()) {
                 shared.got_on_at.get_or_insert(inputs.now.mono);
             }
             shared.got_on_at.is_none() || !shared.owed.is_empty()

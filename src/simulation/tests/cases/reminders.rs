@@ -136,8 +136,8 @@ fn runs_that_are_late_at_the_same_step_share_a_page() {
     assert!(matches!(&late[..], [only] if only.contains("Other services may be late")), "{late:#?}");
 }
 
-#[test]
-fn a_run_that_is_still_late_gets_its_page_once_the_first_has_got_on() {
+/// Two runs are late at one step. `deal_with_first` is what people do about the one that has paged.
+fn assert_second_run_pages_after(deal_with_first: impl FnOnce(&mut Case)) {
     let mut case = patient_case(Setup { services: 2, ..Setup::default() });
     let (mut summaries, mut filtered) = (Summaries::default(), 0);
     let mut late_pages_in = |case: &mut Case, seconds| {
@@ -159,10 +159,31 @@ fn a_run_that_is_still_late_gets_its_page_once_the_first_has_got_on() {
     let late = late_pages_in(&mut case, 120);
     assert!(matches!(&late[..], [only] if only.contains("shop is down")), "{late:#?}");
 
-    case.given("step route-route53 of shop-failover-a-to-b works");
+    deal_with_first(&mut case);
     let late = late_pages_in(&mut case, 240);
     let is_owed = |page: &String| page.contains("store is down") && page.contains("has still not succeeded");
     assert!(matches!(&late[..], [only] if is_owed(only)), "{late:#?}");
+}
+
+#[test]
+fn a_run_that_is_still_late_gets_its_page_once_the_first_has_got_on() {
+    assert_second_run_pages_after(|case| case.given("step route-route53 of shop-failover-a-to-b works"));
+}
+
+#[test]
+fn a_paused_run_does_not_stand_for_others() {
+    assert_second_run_pages_after(|case| {
+        let run = case.ledger().active_run_of(&SERVICES[SHOP].into()).expect("a run").id.clone();
+        case.command(Command::PauseRun { run }).expect("paused");
+    });
+}
+
+#[test]
+fn a_change_that_never_shows_pages_long_before_the_rto_is_at_risk() {
+    let mut case = patient_case(Setup::default());
+    case.given("step promote-postgres takes 1h");
+    case.lose(A);
+    case.expect(120, |case| case.pages("makes no progress: step \"promote") == 1);
 }
 
 #[test]
