@@ -13,7 +13,7 @@ use crate::report::view::protection::Unprotected;
 use crate::report::view::{
     EventMember, EventView, MemberState, PlacementView, RunView, ScenarioView, StatusView, StepView,
 };
-use crate::wording::names::Procedure;
+use crate::wording::names::{Procedure, RETURN_SUFFIX};
 
 /// A service, or a scenario that belongs to none.
 #[derive(Debug)]
@@ -109,6 +109,12 @@ impl<'a> ServiceStatus<'a> {
         }
         regions_of(&run.scenario, self.name).map(|(_, to)| to)
     }
+}
+
+/// True for a run that makes the active region the primary again. It has the name of the scenario that leads there, although
+/// the service has never left.
+fn is_return(run: &RunView) -> bool {
+    run.plan.as_str().ends_with(RETURN_SUFFIX)
 }
 
 /// Returns the regions between which a generated scenario fails its service over.
@@ -259,7 +265,7 @@ impl<'a> ServiceStatus<'a> {
     /// Corrects the outage by the active run. The regions change their roles at the promotion, and the scenario that
     /// has failed is dormant from then on. But the customers are served only when the run has recovered the service.
     fn follow_run(&mut self, run: Option<&'a RunView>) {
-        let Some(run) = run.filter(|run| !run.planned) else { return };
+        let Some(run) = run.filter(|run| !run.planned && !is_return(run)) else { return };
         let is_leaving = self.placement.is_some_and(|placement| placement.dormant.contains(&run.scenario));
         if self.member.is_some_and(|member| member.state == MemberState::Back) {
             self.outage = None;
@@ -275,8 +281,11 @@ impl<'a> ServiceStatus<'a> {
         let (placement, scenario) = (self.placement?, self.scenario);
         let since = scenario.outage_start.filter(|_| scenario.incident.is_none() && scenario.truth == Truth::False)?;
         // In a conflict, the clients may be anywhere. Its text says where.
-        let left = run.filter(|_| placement.conflict.is_none()).and_then(|run| regions_of(&run.scenario, self.name));
-        Some(ServiceOutage { region: left.map(|(from, _)| from), since, deadline: scenario.deadline })
+        let region = run.filter(|_| placement.conflict.is_none()).and_then(|run| {
+            let (from, to) = regions_of(&run.scenario, self.name)?;
+            Some(if is_return(run) { to } else { from })
+        });
+        Some(ServiceOutage { region, since, deadline: scenario.deadline })
     }
 
     /// True if it is down, and the run is to end that by a move.

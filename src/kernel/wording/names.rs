@@ -36,6 +36,9 @@ pub enum Procedure<'a> {
     },
 }
 
+/// What ends the name of the plan that makes the active region the primary again.
+pub(crate) const RETURN_SUFFIX: &str = "@reinstate";
+
 const VERBS: [&str; 6] = ["failover", "switchover", "reprotect", "fence", "drain", "restore"];
 
 impl<'a> Procedure<'a> {

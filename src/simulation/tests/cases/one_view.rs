@@ -59,6 +59,18 @@ fn a_switchover_that_stops_behind_its_fence_is_down_from_its_page() {
 }
 
 #[test]
+fn a_return_is_no_outage_of_the_region_that_it_leaves() {
+    let mut case = Case::new(Setup::default());
+    case.given("step route-route53 fails");
+    case.command(switchover(SHOP, B)).expect("started");
+    case.expect(120, |case| case.pages("shop is down in a") > 0);
+    case.follow_advice("To stay in a");
+    let blames_target = |case: &Case| outage(case).is_some_and(|text| text.contains("DOWN in b"));
+    assert!(!case.run_until(60, blames_target), "{:?}", outage(&case));
+    assert!(case.is_serving(), "{}", case.trace());
+}
+
+#[test]
 fn no_time_is_promised_in_a_pause() {
     let mut case = Case::new(Setup { services: 2, ..Setup::default() });
     case.reload(|settings| settings.services.iter_mut().for_each(|service| service.after.clear()));
