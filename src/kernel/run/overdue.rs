@@ -11,10 +11,13 @@ use crate::journal::queries::is_paused;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;
-use crate::model::{Applied, Cause, Importance, MonoTime, NoticeKind, Now, Purpose, WallTime, Work};
+use crate::model::{
+    AdjustmentKind, Applied, Cause, EffectKind, Importance, MonoTime, NoticeKind, Now, Purpose, Step, WallTime, Work,
+};
 use crate::notify::context::Emitter;
 use crate::plan::backup::BackupPlan;
 use crate::plan::critical_path;
+use crate::plan::moves::effect;
 use crate::report::run_schedule::PATIENCE;
 use crate::run::context::RunContext;
 use crate::run::state::activity::ActivityState;
@@ -216,8 +219,7 @@ pub(crate) fn lateness_subject(
 }
 
 /// Returns the step that has met only errors for the longest, and the time from which that holds the recovery up. Such an
-/// error usually needs a person, so the page does not wait until the RTO is at risk. The run does not depend on an
-/// optional step.
+/// error usually needs a person, so the page does not wait until the RTO is at risk.
 ///
 /// A step may also hang without an error: a job that never ends, a change that never shows, an application that does not
 /// come up. For those, the minute begins at the end of the estimate, and again with each report of progress. A hand-written
@@ -232,7 +234,7 @@ fn first_failing(inputs: Inputs<'_>, now: Now, run: &RunLedger, driver: &Driver)
                 | StepState::Applied(Applied::Refused { .. } | Applied::Unknown { .. })
         );
         let has_only_errors = is_unaccepted && activity.last_error.is_some() && activity.progressed.is_none();
-        let is_needed = !is_optional(step) && !step.terms.post_recovery;
+        let is_needed = !may_fail_in_silence(inputs, run, step) && !step.terms.post_recovery;
         let started = activity.started.filter(|_| is_needed && !activity.has_resumed)?;
         let waiting_since = match &run.steps[index].state {
             _ if failure_of_check(inputs, run, driver, index).is_some() => Some(started),
@@ -253,6 +255,14 @@ fn first_failing(inputs: Inputs<'_>, now: Now, run: &RunLedger, driver: &Driver)
         has_only_errors.then(|| (started + PATIENCE, index))
     };
     run.step_indexes().filter_map(failing).min()
+}
+
+/// An optional fence or stop is expected to fail in a region that is lost. The clients of a service with several regions
+/// wait for any other optional step until it times out. A hand-written plan does not say which steps are for a lost region.
+fn may_fail_in_silence(inputs: Inputs<'_>, run: &RunLedger, step: &Step) -> bool {
+    let is_for_old_side = effect(step) == Some(EffectKind::Fence)
+        || step.terms.adjustment().is_some_and(|own| own.change == AdjustmentKind::Stop);
+    is_optional(step) && (is_for_old_side || !is_paged_by_placement(inputs, run))
 }
 
 /// Returns the reason that the probe is not up, for a step that waits for it.

@@ -1,7 +1,7 @@
 //! The pages about an outage that goes on. The RTO of these services is 15 minutes.
 
 use kernel::engine::summaries::Summaries;
-use kernel::model::{AlertKey, Importance, Mode, MonoTime, Notice, Now, WallTime};
+use kernel::model::{AlertKey, Importance, Mode, MonoTime, Notice, Now, OnError, WallTime};
 
 use super::*;
 
@@ -184,6 +184,19 @@ fn a_change_that_never_shows_pages_long_before_the_rto_is_at_risk() {
     case.given("step promote-postgres takes 1h");
     case.lose(A);
     case.expect(120, |case| case.pages("makes no progress: step \"promote") == 1);
+}
+
+#[test]
+fn an_optional_step_that_keeps_the_clients_waiting_pages() {
+    let mut case = Case::new(Setup { standby: Standby::Cold, ..Setup::default() });
+    case.reload(|settings| {
+        let steps = settings.plans.iter_mut().flat_map(|plan| &mut plan.steps);
+        let checks = steps.filter(|step| step.name.as_str() == "healthy");
+        checks.for_each(|step| (step.on_error, step.timeout) = (OnError::Continue, HumanDuration::secs(RTO)));
+    });
+    case.break_health(B);
+    case.lose(A);
+    case.expect(180, |case| case.pages("makes no progress") == 1);
 }
 
 #[test]
