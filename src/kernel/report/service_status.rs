@@ -13,7 +13,7 @@ use crate::report::view::protection::Unprotected;
 use crate::report::view::{
     EventMember, EventView, MemberState, PlacementView, RunView, ScenarioView, StatusView, StepView,
 };
-use crate::wording::names::{Procedure, RETURN_SUFFIX};
+use crate::wording::names::{Procedure, is_return_plan};
 
 /// A service, or a scenario that belongs to none.
 #[derive(Debug)]
@@ -114,7 +114,7 @@ impl<'a> ServiceStatus<'a> {
 /// True for a run that makes the active region the primary again. It has the name of the scenario that leads there, although
 /// the service has never left.
 fn is_return(run: &RunView) -> bool {
-    run.plan.as_str().ends_with(RETURN_SUFFIX)
+    is_return_plan(run.plan.as_str())
 }
 
 /// Returns the regions between which a generated scenario fails its service over.

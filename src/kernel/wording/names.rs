@@ -36,8 +36,17 @@ pub enum Procedure<'a> {
     },
 }
 
-/// What ends the name of the plan that makes the active region the primary again.
-pub(crate) const RETURN_SUFFIX: &str = "@reinstate";
+const RETURN_SUFFIX: &str = "@reinstate";
+
+/// Names the plan that makes the active region the primary again, after the failover from which it is derived.
+pub(crate) fn return_plan_name(failover: &str) -> String {
+    format!("{failover}{RETURN_SUFFIX}")
+}
+
+/// True for such a name. The view of a run is a released type without its purpose, so a reader has only this.
+pub(crate) fn is_return_plan(name: &str) -> bool {
+    name.ends_with(RETURN_SUFFIX)
+}
 
 const VERBS: [&str; 6] = ["failover", "switchover", "reprotect", "fence", "drain", "restore"];
 

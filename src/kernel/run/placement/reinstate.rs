@@ -24,7 +24,7 @@ use crate::plan::router_check::insert_router_checks;
 use crate::run::context::RunContext;
 use crate::run::placement::sent_names::names_under_way;
 use crate::run::start::{NewRun, bind_plan, checks_of, start_plan};
-use crate::wording::names::RETURN_SUFFIX;
+use crate::wording::names::return_plan_name;
 
 /// The wait before the second attempt to lift a fence. It doubles with each further one.
 const FIRST_BACKOFF: Duration = Duration::from_secs(5);
@@ -75,7 +75,7 @@ impl Reinstatement {
         for name in sent.iter().filter(|name| !evidence(inputs, now, name.direction).target.answers()) {
             move_before_promotions(&mut plan, name.step);
         }
-        plan.name = PlanName::new(format!("{}{RETURN_SUFFIX}", plan.name));
+        plan.name = PlanName::new(return_plan_name(plan.name.as_str()));
         plan.point_of_no_return = None;
         let scenario =
             ScenarioSettings { name: back.name.clone(), replication: Vec::new(), ..direction.scenario.clone() };
