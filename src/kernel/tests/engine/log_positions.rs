@@ -67,7 +67,10 @@ fn silent_link_counts_as_loss_from_first_second() {
 fn standby_that_follows_an_archive_has_a_known_loss() {
     let mut harness = Harness::settled(settings());
     let from_archive = |second: u64| ProbeFacts { streaming: Some(false), ..standby_facts(second - second % 3) };
-    feed_facts(&mut harness, 3..30, primary_facts, from_archive);
+    feed_facts(&mut harness, 3..6, primary_facts, from_archive);
+    // This process has never seen it stream.
+    harness.restart(usize::MAX);
+    feed_facts(&mut harness, 6..90, primary_facts, from_archive);
     assert_eq!(decision_after_outage(harness), "hold:already_run");
 }
 

@@ -49,25 +49,30 @@ fn a_switchover_is_an_outage_only_once_it_stalls() {
     case.expect(120, |case| case.is_serving() && outage(case).is_none());
 }
 
-#[test]
-fn a_switchover_that_stops_behind_its_fence_is_down_from_its_page() {
-    let mut case = Case::new(Setup::default());
-    case.given("step route-route53 fails");
+/// Returns a case whose switchover has just stopped after its promotion.
+fn stopped_switchover() -> Case {
+    let mut case = Case::new(Setup { standby: Standby::Cold, ..Setup::default() });
+    case.given("step grow-autoscaling fails");
     case.command(switchover(SHOP, B)).expect("started");
     case.expect(120, |case| case.pages("shop is down in a") > 0);
-    assert!(case.pages("is stopped") > 0 && outage(&case).is_some(), "{}", case.trace());
+    case
+}
+
+#[test]
+fn a_switchover_that_stops_behind_its_fence_is_down_from_its_page() {
+    let case = stopped_switchover();
+    assert_eq!((case.pages("is stopped"), case.pages("")), (1, 1), "{}", case.trace());
+    assert!(outage(&case).is_some(), "{}", case.trace());
 }
 
 #[test]
 fn a_return_is_no_outage_of_the_region_that_it_leaves() {
-    let mut case = Case::new(Setup::default());
-    case.given("step route-route53 fails");
-    case.command(switchover(SHOP, B)).expect("started");
-    case.expect(120, |case| case.pages("shop is down in a") > 0);
+    let mut case = stopped_switchover();
+    case.given("step grow-autoscaling takes 10s");
     case.follow_advice("To stay in a");
+    case.expect(30, |case| case.runs_of("reinstate") == 1);
     let blames_target = |case: &Case| outage(case).is_some_and(|text| text.contains("DOWN in b"));
-    assert!(!case.run_until(60, blames_target), "{:?}", outage(&case));
-    assert!(case.is_serving(), "{}", case.trace());
+    assert!(!case.run_until(120, blames_target), "{:?}", outage(&case));
 }
 
 #[test]
