@@ -1,7 +1,7 @@
 //! Lets one page stand for the moves that are late at the same step. One cause, such as a missing permission in the target
 //! region, can hold up hundreds.
 //!
-//! The causes may also differ. Once the run that has paged gets on, people take the cause for repaired, so a run that is
+//! The causes may also differ. Once the run that has paged leaves the step, people take the cause for repaired, so a run that is
 //! still late a minute later gets the page that it is owed.
 
 use std::collections::BTreeMap;
@@ -31,8 +31,8 @@ struct Lateness {
 struct SharedPage {
     /// The run whose page stands for the others.
     run: RunId,
-    /// The time at which it was found to have left the step, or to be paused.
-    got_on_at: Option<MonoTime>,
+    /// The time at which it stopped standing for them, because it has left the step or is paused.
+    released_at: Option<MonoTime>,
     /// The pages of the others, which have paged nobody.
     owed: BTreeMap<RunId, Notice>,
 }
@@ -53,13 +53,13 @@ impl LateRuns {
             severity: page.severity.clone(),
             routes: page.routes.clone(),
         };
-        let first = || SharedPage { run: run.id.clone(), got_on_at: None, owed: BTreeMap::new() };
+        let first = || SharedPage { run: run.id.clone(), released_at: None, owed: BTreeMap::new() };
         let shared = self.0.entry(lateness).or_insert_with(first);
-        if shared.run != run.id && shared.got_on_at.is_none() {
+        if shared.run != run.id && shared.released_at.is_none() {
             shared.owed.insert(run.id.clone(), page.clone());
             return demoted(page);
         }
-        (shared.run, shared.got_on_at) = (run.id.clone(), None);
+        (shared.run, shared.released_at) = (run.id.clone(), None);
         Notice { subject: Addition::OthersMayBeLate.after(&page.subject), ..page }
     }
 
@@ -67,10 +67,10 @@ impl LateRuns {
     pub(super) fn take_due(&mut self, inputs: Inputs<'_>) -> Vec<Notice> {
         self.follow_runs(inputs);
         let now = inputs.now;
-        let is_due = |shared: &&mut SharedPage| shared.got_on_at.is_some_and(|at| now.mono >= at + PATIENCE);
+        let is_due = |shared: &&mut SharedPage| shared.released_at.is_some_and(|at| now.mono >= at + PATIENCE);
         let next_page = |shared: &mut SharedPage| {
             let (run, page) = shared.owed.pop_first()?;
-            (shared.run, shared.got_on_at) = (run, None);
+            (shared.run, shared.released_at) = (run, None);
             let mut subject = Addition::IsStillLate { since: &format_clock(now.wall, page.at) }.after(&page.subject);
             if !shared.owed.is_empty() {
                 subject = Addition::OthersMayBeLate.after(&subject);
@@ -90,9 +90,9 @@ impl LateRuns {
             shared.owed.retain(|id, _| at_step(id).is_some_and(|run| !run.is_parked() && run.abort.is_none()));
             // Whoever pauses a run has dealt with its page.
             if at_step(&shared.run).is_none_or(|run| run.paused.is_some()) {
-                shared.got_on_at.get_or_insert(inputs.now.mono);
+                shared.released_at.get_or_insert(inputs.now.mono);
             }
-            shared.got_on_at.is_none() || !shared.owed.is_empty()
+            shared.released_at.is_none() || !shared.owed.is_empty()
         });
     }
 }
