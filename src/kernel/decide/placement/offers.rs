@@ -165,7 +165,22 @@ fn is_advisable(member: &ServiceState, circumstances: Circumstances, choice: Cho
     // The move would only stop the application where it can still be started.
     let has_no_machines = member[choice.region].is_silent() && member[ACTIVE].machines == Machines::Answer;
     let is_useless = is_gamble || is_needless_loss || has_no_database || has_no_machines;
-    choice.is_offered() && !is_left_to_run && is_harmless && !is_useless
+    choice.is_offered() && !is_left_to_run && is_harmless && !is_useless && !gives_up_saved_writes(member, choice)
+}
+
+/// True for a former primary that lacks writes which the move under way has brought to its target. Its cost names only the
+/// active region, so if that is lost, people would take those writes for lost in any case. A target whose application can be
+/// repaired is the better way, and an operator can still order the other.
+fn gives_up_saved_writes(member: &ServiceState, choice: Choice) -> bool {
+    let has_saved_them = |target: RegionId| {
+        (member[target].database, member[target].succession) == (Database::Writable, Succession::Current)
+            && member[target].lacks <= Writes::WithinRpo
+    };
+    let region = member[choice.region];
+    region.succession != Succession::Current
+        && region.lacks > Writes::WithinRpo
+        && !member.has_clients(choice.region)
+        && member.current_move().is_some_and(|current| !current.is_ending && has_saved_them(current.to))
 }
 
 /// Judges a choice while the active database has lost data that another region still has.
