@@ -1,5 +1,7 @@
 //! The guard against a promotion beside a primary that a best-effort fence has failed to stop.
 
+use crate::decide::placement::observe::assess;
+use crate::decide::placement::service_state::MoveStage;
 use crate::detect::detector::Detector;
 use crate::journal::state::run::StepState;
 use crate::model::{ActionSpec, EffectKind, Gate, Health, Role, StepEnd, StopReason};
@@ -35,11 +37,20 @@ impl RunGuards<'_> {
         let is_custom = |spec: &ActionSpec| matches!(spec.kind.as_str(), "exec.run" | "http.request" | "aws.call");
         let unseen = fences()
             .filter(|step| self.run.is_done(*step) && self.run.plan.steps[*step].work.action().is_some_and(is_custom));
-        if failed.len() <= lost || writable.len() <= unseen.count() {
+        if failed.len() <= lost || writable.len() <= unseen.count() || self.has_unit_sent_clients() {
             return None;
         }
         let (fence, source) = (&self.run.plan.steps[*failed.first()?].name, &writable.first()?.settings.name);
         let hazard = Hazard::FenceFailed { fence: fence.clone(), source: source.clone() };
         Some(self.new_objection(StopReason::StrandedWrites, hazard))
+    }
+
+    /// True if another service of the unit has already sent its clients to the target, so that the move cannot be given up.
+    ///
+    /// The old side is fenced again only once all databases are promoted. To hold a promotion until it is fenced would leave
+    /// two primaries with clients for good (right.toml: "a unit finishes its promotions").
+    fn has_unit_sent_clients(&self) -> bool {
+        let assessment = assess(self.inputs.settings, self.inputs, self.now, &self.run.service);
+        assessment.and_then(|own| own.member.current_move()).is_some_and(|current| current.stage == MoveStage::Routed)
     }
 }
