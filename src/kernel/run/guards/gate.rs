@@ -164,7 +164,9 @@ fn watched_step(ledger: &Ledger, run: &RunLedger, driver: &Driver) -> Option<(St
         let is_awaited = ledger.lead_of(run).is_some_and(|lead| lead.ended.is_none() && lead.restores_service());
         let is_final = matches!(stop.reason, StopReason::Shortfall | StopReason::PromotedEarlier)
             || (stop.gate == Gate::BeforeFence && run.purpose.is_manual() && !is_awaited);
-        return (!is_final).then_some((*step, stop.gate, CheckContext::Stopped(stop.reason)));
+        // The guard has stopped the steps of all databases with one page, so the approval of one is for all.
+        let is_answered = run.accepted.iter().any(|other| is_same_stop(*other, *stop));
+        return (!is_final || is_answered).then_some((*step, stop.gate, CheckContext::Stopped(stop.reason)));
     }
     if !run.has_changes() || driver.steps.iter().any(|activity| activity.gate.is_some()) {
         return None;
@@ -174,6 +176,10 @@ fn watched_step(ledger: &Ledger, run: &RunLedger, driver: &Driver) -> Option<(St
         let is_certain = !run.plan.steps[step].terms.is_conditional();
         if is_idle && is_certain { gate.map(|gate| (step, gate, CheckContext::Between)) } else { None }
     })
+}
+
+fn is_same_stop(first: GuardStop, second: GuardStop) -> bool {
+    (first.gate, first.reason) == (second.gate, second.reason)
 }
 
 /// Stops the step, and pages with both choices and their costs.
@@ -196,7 +202,7 @@ fn stop_run(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepI
     let subject = RunFact::Stopped { step: &step_title(cx.journal.run(&run), index), stop: &choices }.of(&run);
     let subject = with_outage(cx.inputs(), now, cx.journal.run(&run), subject);
     // A guard stops the promotions of all databases at once, and one answer is enough for them.
-    let is_same = |(_, other): &(StepIndex, GuardStop)| (other.gate, other.reason) == (stop.gate, stop.reason);
+    let is_same = |(_, other): &(StepIndex, GuardStop)| is_same_stop(*other, *stop);
     let importance = if cx.journal.run(&run).stops.iter().any(is_same) { Importance::Info } else { Importance::Page };
     if cx.commit(
         now,
