@@ -566,6 +566,10 @@ impl ServiceState {
         self.others().any(|id| self[id].can_take_over())
     }
 
+    pub(crate) fn is_failover_approved(&self) -> bool {
+        self.outage.is_some_and(|outage| outage.answer == Answer::Approved)
+    }
+
     /// True if only this daemon keeps the active region from taking writes.
     pub(crate) fn is_fenced_by_daemon(&self) -> bool {
         self[ACTIVE].database == Database::Fenced && self.fence == FenceOwner::Daemon

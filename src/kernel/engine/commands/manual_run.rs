@@ -32,6 +32,7 @@ use crate::run::context::RunContext;
 use crate::run::drills::start::{start_drill, synthetic_scenario};
 use crate::run::parameters::bind_parameters;
 use crate::run::parameters::touched_by;
+use crate::run::placement::take_part::enlist_again;
 use crate::run::runs::Runs;
 use crate::run::start::{NewRun, start_plan};
 use crate::wording::commands::{MoveAnswer, MoveRefusal, RunAnswer, StartRefusal, WrongHandler};
@@ -177,6 +178,9 @@ fn start_manual_run(
     let order = direction.map(|direction| check_order(cx.inputs(), now, direction, allow_data_loss)).transpose()?;
     let Order { replaced, under_way, missing } = order.unwrap_or_default();
     if let Some((run, direction)) = under_way.zip(direction) {
+        for member in direction.moving_along(cx.settings, cx.inputs()) {
+            enlist_again(cx, now, member);
+        }
         return Ok(Answer::for_run(MoveAnswer::AlreadyReturning { run: &run, region: &direction.pair.to }, &run));
     }
     leave_out(cx.settings, scenario, &missing, &mut plan);

@@ -18,7 +18,7 @@ use crate::run::placement::processes::{start_processes, stop_stray_process};
 use crate::run::placement::reinstate::{lift_fence, restore_traffic};
 use crate::run::placement::reprotect::{fence_old_side, restore_standby};
 use crate::run::placement::switchover::start_requested;
-use crate::run::placement::take_part::{enlist_by_identity, take_part};
+use crate::run::placement::take_part::{enlist_again, enlist_by_identity, take_part};
 
 pub(super) fn act(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, work: &RequiredWork) {
     if !is_being_set_right(cx.inputs(), assessment) {
@@ -65,7 +65,12 @@ fn carry_out(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, act
     match action {
         Action::FailOver(region) => aim_failover(&mut cx.decide_context(), now, assessment, region),
         Action::AskAgain => ask_again(&mut cx.decide_context(), now, &assessment.directions),
-        Action::TakePart(region) => take_part(cx, now, assessment.direction(region)),
+        Action::TakePart(region) => {
+            if assessment.member.is_failover_approved() {
+                enlist_again(cx, now, assessment.direction(region));
+            }
+            take_part(cx, now, assessment.direction(region));
+        }
         Action::LiftFence => lift_fence(cx, now, &assessment.directions),
         Action::RestoreTraffic => restore_traffic(cx, now, assessment.direction(ACTIVE)),
         Action::StartProcesses => start_processes(&mut cx.decide_context(), now, &assessment.directions),

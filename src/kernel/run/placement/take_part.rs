@@ -14,12 +14,13 @@ use crate::journal::state::run::RunLedger;
 use crate::model::response::service_roles::{Consent, SharedMove};
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{
-    Arguments, EffectKind, Health, Importance, Mode, Now, Plan, Purpose, Requester, RunId, RunKind, ServiceRoles,
+    AbortCause, Arguments, EffectKind, Health, Importance, Mode, Now, Plan, Purpose, Requester, RunId, RunKind,
+    ServiceRoles,
 };
 use crate::plan::application::grow_beside_promotion;
 use crate::run::context::RunContext;
 use crate::run::placement::reinstate::Reinstatement;
-use crate::run::start::{NewRun, bind_plan, start_plan};
+use crate::run::start::{NewRun, bind_plan, enlist_services, start_plan};
 use crate::wording::ServiceFact;
 
 /// Starts the service's own part of the move along this direction: its compute, its steps and its traffic.
@@ -54,6 +55,26 @@ pub(crate) fn take_part(cx: &mut RunContext<'_>, now: Now, direction: Direction<
             admitted,
             NewRun { scenario: direction.scenario, incident: incident.as_ref(), purpose, plan, kind },
         );
+    }
+}
+
+/// Lets a service take part again in the move of its unit along this direction, if an operator has aborted only its own run.
+///
+/// Call this when a person has since ordered or approved that move. It cannot start by itself while the rest of the unit
+/// moves, so the service would be left with its names and processes in a region that has lost the databases.
+pub(crate) fn enlist_again(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>) {
+    let ledger = cx.journal.ledger();
+    let Some(shared) = ledger.roles.get(direction.service()).and_then(|roles| roles.shared_move.as_ref()) else {
+        return;
+    };
+    let was_aborted = shared.run.as_ref().and_then(|own| ledger.runs.get(own)).is_some_and(|own| {
+        own.scenario == direction.scenario.name
+            && own.ended.is_some()
+            && matches!(own.abort_cause(), Some(AbortCause::Operator { .. }))
+    });
+    let lead = ledger.runs.get(&shared.lead).filter(|lead| lead.ended.is_none() && lead.abort.is_none());
+    if was_aborted && let Some(lead) = lead.map(|lead| lead.id.clone()) {
+        enlist_services(cx, now, &[direction], &lead);
     }
 }
 
