@@ -74,6 +74,8 @@ pub(crate) fn aim_failover(cx: &mut DecideContext<'_>, now: Now, assessment: &As
         return;
     }
     let is_undecided = match incident.policy_decision {
+        // A regional request also covers the services whose outage is still being confirmed.
+        _ if member.is_failover_approved() => false,
         None | Some(PolicyDecision::Hold(Hold::Confirming { .. } | Hold::RunActive { .. })) => true,
         // Standbys that still receive overtake each other with every probe.
         Some(PolicyDecision::Hold(Hold::ReplicaStreams { .. })) => replica_veto(inputs, now, owner.scenario).is_none(),
