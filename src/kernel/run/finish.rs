@@ -66,6 +66,8 @@ pub(crate) fn end_run(cx: &mut RunContext<'_>, now: Now, driver: &Driver, result
     let is_routine = result == RunResult::Done && (run.purpose.is_automatic_failback() || run.is_scheduled());
     // Somebody is watching a restore of rows, and may try several times.
     let is_routine = is_routine || (BackupPlan::of(&run.plan).is_some() && run.failed_compensations().is_empty());
+    // The lead of a unit pages that its move was replaced. The same from every member would bury the page with a command.
+    let is_routine = is_routine || (run.is_superseded() && advice.is_empty() && has_ended_with_lead(cx, run));
     let importance = if is_routine { Importance::Info } else { Importance::Page };
     let (importance, subject) = describe_end(cx.inputs(), run, result).unwrap_or((importance, subject));
     let id = run.id.clone();
@@ -77,6 +79,10 @@ pub(crate) fn end_run(cx: &mut RunContext<'_>, now: Now, driver: &Driver, result
     }
     cx.runs.invalidate_plan_budget(&run.plan.name);
     cx.notify_run(now, NoticeKind::RunEnded, importance, &id, subject);
+}
+
+fn has_ended_with_lead(cx: &RunContext<'_>, run: &RunLedger) -> bool {
+    cx.journal.ledger().lead_of(run).is_some_and(RunLedger::is_superseded)
 }
 
 /// Returns the steps whose changes remain if the run was aborted.
