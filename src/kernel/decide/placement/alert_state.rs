@@ -294,8 +294,9 @@ impl Notified {
         }
         if notified.attempt != state.attempt {
             notified.attempt.clone_from(&state.attempt);
-            // If the outage outlasts a new attempt, the other ways out are news again.
-            if notified.attempt.is_some() && notified.conflict().is_none() {
+            // If the outage outlasts a new attempt, the other ways out are news again. A conflict from before the outage
+            // has not kept its pages from offering them.
+            if notified.attempt.is_some() && (notified.conflict().is_none() || state.incident.is_some()) {
                 notified.ways_out.clear();
             }
         }
