@@ -40,6 +40,9 @@ pub(crate) struct Circumstances {
     /// True if a return to the active region is still at work, and is held up when the RTO has no time left. An order to stay
     /// would change nothing, and would keep people from the choices that do.
     pub(crate) has_return_run_out_of_time: bool,
+    /// True if the first choice of the decision gives up more writes than the RPO. Its class does not say that for a former
+    /// primary, for which any loss takes a person.
+    pub(crate) is_best_choice_costly: bool,
 }
 
 /// What comes before the order of the decision.
@@ -62,7 +65,7 @@ pub(crate) fn offered_choices(
     choices.retain(|choice| is_advisable(member, circumstances, *choice));
     let is_no_worse = |choice: Choice| choice.obstacle.is_none() && decision.choice(ACTIVE).loss == Writes::Unknown;
     choices.sort_by_key(|choice| match precedence {
-        Precedence::None => false,
+        Precedence::None => circumstances.is_best_choice_costly && !may_save_writes(member, *choice),
         Precedence::Region(first) => choice.region != first,
         Precedence::Leaving => choice.region == ACTIVE || !(choice.is_affordable() || is_no_worse(*choice)),
     });
@@ -78,6 +81,17 @@ pub(crate) fn offered_choices(
         offered.sort_by_key(|choice| choice.rank);
     }
     offered
+}
+
+/// True for a standby within the RPO against which only its health check speaks. It comes before a choice that gives up
+/// more: the check may pass once the standby is promoted, and writes that were given up never return.
+fn may_save_writes(member: &ServiceState, choice: Choice) -> bool {
+    let region = member[choice.region];
+    choice.region != ACTIVE
+        && choice.obstacle == Some(Obstacle::Application)
+        && choice.loss <= Writes::WithinRpo
+        && region.database == Database::Standby
+        && !region.was_tried
 }
 
 /// The command that keeps the service in its active region.

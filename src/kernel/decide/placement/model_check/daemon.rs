@@ -527,6 +527,7 @@ impl Daemon {
             is_active_silent: false,
             is_process_displaced: false,
             has_return_run_out_of_time: false,
+            is_best_choice_costly: false,
         };
         let offered = offered_choices(&member, &for_service(&member), circumstances);
         Some(self.order()[offered.first()?.region.0])

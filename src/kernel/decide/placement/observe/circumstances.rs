@@ -1,6 +1,9 @@
 //! Reads what only the choices for people depend on. That takes time, so it is done for a page and not for each decision.
 
+use std::time::Duration;
+
 use crate::decide::context::Inputs;
+use crate::decide::placement::amount::Amount;
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::fences::{fencing_move, only_makes_read_only};
 use crate::decide::placement::observe::held_up::{is_held_up, open_steps};
@@ -8,7 +11,7 @@ use crate::decide::placement::observe::parts::{is_start_pending, lacks_process, 
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::serving::serving;
 use crate::decide::placement::offers::Circumstances;
-use crate::decide::placement::service_state::{ACTIVE, Data, Database, RegionId, Replication};
+use crate::decide::placement::service_state::{ACTIVE, Data, Database, RegionId, Replication, Succession, Writes};
 use crate::decide::regions::source::{check_overwrite, check_source};
 use crate::journal::state::run::RunLedger;
 use crate::model::Now;
@@ -26,7 +29,22 @@ pub(crate) fn circumstances(inputs: Inputs<'_>, now: Now, assessment: &Assessmen
         has_return_run_out_of_time: has_return_failed(inputs, now, assessment)
             && assessment.member.outage.is_some_and(|outage| outage.is_late)
             && !inputs.ledger.active_run_of(assessment.service()).is_some_and(RunLedger::is_parked),
+        is_best_choice_costly: is_best_choice_costly(inputs, now, assessment),
     }
+}
+
+fn is_best_choice_costly(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> bool {
+    let Some(best) = assessment.decision.choices.first().filter(|best| best.loss > Writes::WithinRpo) else {
+        return false;
+    };
+    let scenario = assessment.direction(best.region).scenario;
+    // What a former primary is said to lack keeps growing after the active database is lost.
+    let lost_at = scenario.replication.iter().map(|pair| inputs.monitor.last_writes(scenario, pair, now.mono).ended_at);
+    let lost_for = match assessment.member[best.region].succession {
+        Succession::Current => Duration::ZERO,
+        _ => lost_at.map(|at| at.map_or(Duration::ZERO, |at| now.mono.since(at))).min().unwrap_or_default(),
+    };
+    assessment.loss(best.region) > Amount::UpTo(scenario.rpo.map(|rpo| rpo.get()).unwrap_or_default() + lost_for)
 }
 
 fn is_process_displaced(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> bool {
