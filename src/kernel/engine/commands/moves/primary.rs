@@ -7,7 +7,7 @@ use crate::decide::placement::amount::Amount;
 use crate::decide::placement::choices::Obstacle;
 use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::observe::fences::fencing_move;
-use crate::decide::placement::observe::parts::processes_to_start;
+use crate::decide::placement::observe::parts::{processes_to_start, stopped_processes};
 use crate::decide::placement::observe::progress::arrived_member;
 use crate::decide::placement::observe::servers::missing_databases;
 use crate::decide::placement::observe::{Assessment, assess};
@@ -27,6 +27,7 @@ use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{
     AbortCause, Arguments, EffectKind, HumanDuration, Now, ProbeName, Purpose, RegionName, RunId, ServiceName, Settings,
 };
+use crate::plan::parts::Process;
 use crate::plan::router_check::is_router_check;
 use crate::run::context::RunContext;
 use crate::run::drive::drive;
@@ -58,7 +59,7 @@ pub(crate) fn reinstate(
         return Ok(Answer::new(MoveAnswer::AlreadyPrimary { service, region }));
     }
     let active = inputs.ledger.active_run_of(service);
-    if let Some(run) = active.filter(|run| run.is_reinstatement() && run.abort.is_none() && !run.is_parked()) {
+    if let Some(run) = active.filter(|run| is_returning(inputs, now, &assessment, run)) {
         return Ok(Answer::for_run(MoveAnswer::AlreadyReturning { run: &run.id, region }, &run.id));
     }
     let replaced = active.map(|run| run.id.clone());
@@ -107,6 +108,16 @@ pub(crate) fn reinstate(
     enlist_services(cx, now, &members, &run);
     let cost = cost_of(cx.inputs(), now, &assessment, ACTIVE);
     Ok(Answer::for_run(MoveAnswer::Stays { run: &run, service, region, cost: &cost }, &run))
+}
+
+/// True if the run already does what an order to stay would. A return that was planned while a process seemed to run does
+/// not start that, and would wait for its application for ever.
+fn is_returning(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, run: &RunLedger) -> bool {
+    let starts = |process: &&Process| run.step_index(&process.start_step).is_some();
+    run.is_reinstatement()
+        && run.abort.is_none()
+        && !run.is_parked()
+        && stopped_processes(inputs, now, &assessment.directions).iter().all(starts)
 }
 
 fn require_assessment<'a>(
