@@ -93,6 +93,7 @@ pub(crate) fn step_retry(
         )?;
         if let Some(driver) = cx.runs.driver_mut(&id) {
             driver.steps[index] = Activity::idle();
+            driver.precheck.expire();
         }
     }
     Ok(Answer::for_run(StepAnswer::Retried { step: name }, &id))

@@ -25,8 +25,8 @@ pub(crate) enum Precheck {
         /// confirmed the outage.
         #[serde(rename = "anchored")]
         anchored_since: Option<MonoTime>,
-        /// True if one of those probes has since responded, or the anchors have gone silent. The precheck is then
-        /// repeated before the first change.
+        /// True if one of those probes has since responded, the anchors have gone silent, or a stopped step has gone on.
+        /// The precheck is then repeated before the first change.
         #[serde(rename = "doubted", default)]
         is_stale: bool,
     },
@@ -53,6 +53,13 @@ pub(crate) struct PrecheckAttempt {
 impl Precheck {
     pub(crate) fn is_open(&self) -> bool {
         matches!(self, Self::Open | Self::Passed { is_stale: false, .. })
+    }
+
+    /// Has it repeated before the first change. What lets a stopped step go on may also have ended the outage.
+    pub(crate) fn expire(&mut self) {
+        if let Self::Passed { is_stale, .. } = self {
+            *is_stale = true;
+        }
     }
 
     pub(crate) fn next_wakeup(&self) -> Option<MonoTime> {

@@ -338,6 +338,7 @@ pub(crate) fn resume_step(
         return false;
     }
     driver.steps[index] = Activity::idle();
+    driver.precheck.expire();
     if is_news {
         cx.notify_run(now, NoticeKind::RunStarted, Importance::Info, &run, subject);
     }
