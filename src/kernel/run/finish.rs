@@ -1,8 +1,9 @@
 //! Ends a run and reports its result.
 
+use crate::decide::context::Inputs;
 use crate::decide::one_way::new_side::new_side_incident;
 use crate::decide::placement::advice::{alternatives, outage_of};
-use crate::decide::regions::stored::only_lost_standby;
+use crate::decide::regions::stored::{active_directions, only_lost_standby, open_incident};
 use crate::decide::sizes::differences::compare_after_run;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::{Applied, EffectKind, Importance, JournalEntry, NoticeKind, Now, RunResult};
@@ -66,8 +67,8 @@ pub(crate) fn end_run(cx: &mut RunContext<'_>, now: Now, driver: &Driver, result
     let is_routine = result == RunResult::Done && (run.purpose.is_automatic_failback() || run.is_scheduled());
     // Somebody is watching a restore of rows, and may try several times.
     let is_routine = is_routine || (BackupPlan::of(&run.plan).is_some() && run.failed_compensations().is_empty());
-    // The lead of a unit pages that its move was replaced. The same from every member would bury the page with a command.
-    let is_routine = is_routine || (run.is_superseded() && advice.is_empty() && has_ended_with_lead(cx, run));
+    // A page without a command would only bury the one that has.
+    let is_routine = is_routine || (advice.is_empty() && is_replacement_paged(cx.inputs(), run));
     let importance = if is_routine { Importance::Info } else { Importance::Page };
     let (importance, subject) = describe_end(cx.inputs(), run, result).unwrap_or((importance, subject));
     let id = run.id.clone();
@@ -81,8 +82,10 @@ pub(crate) fn end_run(cx: &mut RunContext<'_>, now: Now, driver: &Driver, result
     cx.notify_run(now, NoticeKind::RunEnded, importance, &id, subject);
 }
 
-fn has_ended_with_lead(cx: &RunContext<'_>, run: &RunLedger) -> bool {
-    cx.journal.ledger().lead_of(run).is_some_and(RunLedger::is_superseded)
+/// True for a move that was replaced, if other pages say what follows: those of its outage, or that of its unit's lead.
+fn is_replacement_paged(inputs: Inputs<'_>, run: &RunLedger) -> bool {
+    let has_outage = || open_incident(inputs, &active_directions(inputs.settings, inputs, &run.service)).is_some();
+    run.is_superseded() && (has_outage() || inputs.ledger.lead_of(run).is_some_and(RunLedger::is_superseded))
 }
 
 /// Returns the steps whose changes remain if the run was aborted.

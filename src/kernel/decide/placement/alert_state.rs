@@ -202,7 +202,7 @@ pub(crate) struct Notified {
     has_advice: bool,
     /// True if a maintenance window has kept the conflict from paging.
     was_silenced: bool,
-    /// The time since which this process has seen customers down.
+    /// The time since which customers are known to be down.
     down_since: Option<MonoTime>,
     /// True once a page or the journal has reported that.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -287,7 +287,8 @@ impl Notified {
     }
 
     /// Takes in the changes that need no page, and forgets what belongs to an earlier incident, run or conflict.
-    pub(crate) fn follow(&mut self, state: &AlertState, has_open_conflict: bool, now: MonoTime) {
+    /// `down_at` is the start of the downtime, if that is new.
+    pub(crate) fn follow(&mut self, state: &AlertState, has_open_conflict: bool, down_at: MonoTime) {
         let notified = &mut self.state;
         if notified.incident != state.incident {
             (notified.incident, notified.unobserved, self.has_advice) = (state.incident.clone(), Vec::new(), false);
@@ -314,7 +315,7 @@ impl Notified {
             (notified, Some(delay)) => *notified = Some(Delay { pace: Pace::Unknown, ..delay.clone() }),
             (_, None) => {}
         }
-        self.down_since = state.damage.is_down.then(|| self.down_since.unwrap_or(now));
+        self.down_since = state.damage.is_down.then(|| self.down_since.unwrap_or(down_at));
         // The record of a conflict outlasts a restart.
         self.is_outage_reported = state.damage.is_down && (self.is_outage_reported || has_open_conflict);
         self.reminded_at = self.reminded_at.filter(|_| state.damage.is_down);

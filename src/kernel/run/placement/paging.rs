@@ -40,8 +40,8 @@ const ROUTER_PATIENCE: Duration = Duration::from_mins(5);
 /// Minimum time between two pages about a silent router.
 const ROUTER_PAGE_INTERVAL: Duration = Duration::from_mins(15);
 
-/// A run that the decision gives up has ended by then, unless it is suspended.
-const TIME_TO_END_RUN: Duration = Duration::from_secs(1);
+/// A run that stops, or that the decision gives up, has sent its own page by then, unless it is suspended.
+const TIME_FOR_RUN_TO_PAGE: Duration = Duration::from_secs(1);
 
 /// The key under which a standby that has clients is announced once.
 const SERVING_STANDBY: &str = "serving_standby";
@@ -78,8 +78,17 @@ impl<'a> Case<'a> {
     fn take_notified(&self, cx: &mut RunContext<'_>, now: Now) -> Notified {
         let service = self.assessment.service();
         let mut notified = cx.decider.notified.remove(service).unwrap_or_default();
-        notified.follow(&self.state, open_conflict(cx.inputs(), service).is_some(), now.mono);
+        notified.follow(&self.state, open_conflict(cx.inputs(), service).is_some(), self.down_at(cx.inputs(), now));
         notified
+    }
+
+    /// Returns the start of a downtime that this process sees for the first time. If a planned move has caused it, the journal
+    /// knows that also after a restart.
+    fn down_at(&self, inputs: Inputs<'_>, now: Now) -> MonoTime {
+        let run = inputs.ledger.active_run_of(self.assessment.service());
+        let planned =
+            run.filter(|run| self.state.damage.is_down && run.is_planned_switchover() && !run.has_moved_roles);
+        planned.and_then(RunLedger::interrupted_at).map_or(now.mono, |at| now.mono_of(at).min(now.mono))
     }
 
     /// Returns its state with the commands that a page has now, also if the service needs no person.
@@ -121,13 +130,15 @@ fn apply_rule(cx: &mut RunContext<'_>, now: Now, case: &Case<'_>, notified: &mut
     }
     let duration = match action {
         // The end of the run has a page of its own.
-        Action::EndRun(_) => state.settles_in(page_reason).max(TIME_TO_END_RUN),
+        Action::EndRun(_) => state.settles_in(page_reason).max(TIME_FOR_RUN_TO_PAGE),
         // The parts of a region that returns answer one by one, and the commands change with each.
         _ if page_reason == Some(PageReason::OtherCommand)
             && has_source_just_returned(cx.inputs(), now, case.first().index) =>
         {
             state.settles_in(page_reason).max(MIN_DURATION)
         }
+        // The stop of a step has one too, which counts as having reported the state only after this evaluation.
+        _ if state.hindrance == Some(Hindrance::StuckMove) => TIME_FOR_RUN_TO_PAGE,
         _ => state.settles_in(page_reason),
     };
     if !has_settled(&mut cx.decide_context(), now, case, notified, duration) {

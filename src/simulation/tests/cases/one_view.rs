@@ -66,6 +66,28 @@ fn a_switchover_that_stops_behind_its_fence_is_down_from_its_page() {
 }
 
 #[test]
+fn the_downtime_of_a_switchover_outlasts_a_restart() {
+    let since = |case: &Case| Some(ServiceStatuses::of(&case.status()).get(SERVICES[SHOP])?.outage?.since);
+    let mut case = stopped_switchover();
+    let before = since(&case);
+    case.run_for(5);
+    case.given("daemon restarts");
+    case.expect(20, |case| since(case).is_some());
+    assert_eq!(since(&case), before);
+}
+
+#[test]
+fn a_stop_at_the_router_pages_once() {
+    let mut case = Case::new(Setup::default());
+    case.given("step route-route53 fails");
+    case.command(switchover(SHOP, B)).expect("started");
+    case.expect(120, |case| case.pages("is stopped") == 1);
+    case.run_for(3);
+    assert_eq!(case.pages(""), 1, "{}", case.trace());
+    assert!(outage(&case).is_some(), "{}", case.trace());
+}
+
+#[test]
 fn a_return_is_no_outage_of_the_region_that_it_leaves() {
     let mut case = stopped_switchover();
     case.given("step grow-autoscaling takes 10s");
