@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::decide::context::Inputs;
 use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::observe::fences::{has_fenced_source, is_source_cut_off};
+use crate::decide::placement::observe::identity::target_identities;
 use crate::decide::placement::observe::progress::arrived_member;
 use crate::decide::placement::observe::standby::may_be_erased;
 use crate::decide::placement::observe::standby::{MAX_ATTEMPTS, may_reprotect};
@@ -67,7 +68,8 @@ pub(crate) fn activate_target(cx: &mut RunContext<'_>, now: Now, id: &RunId) {
         let mut others = active_directions(cx.settings, inputs, direction.service());
         others.retain(|other| evidence(inputs, now, *other).was_target_primary);
         let former_primaries: Vec<_> = others.iter().map(|other| &other.pair.to).collect();
-        let roles = roles_after_move(inputs, now, direction, Some(run), &former_primaries);
+        let mut roles = roles_after_move(inputs, now, direction, Some(run), &former_primaries);
+        roles.identities = target_identities(inputs, now, direction);
         let plan = if is_own_plan { Some(run.plan.name.clone()) } else { direction.pair.switchover.clone() };
         compare_after_move(&mut cx.decide_context(), now, direction, plan.as_ref());
         nothing_depends_on(store_roles(&mut cx.decide_context(), now, direction.service(), roles));

@@ -58,6 +58,14 @@ pub(crate) fn track_identities(cx: &mut DecideContext<'_>, now: Now, directions:
     }
 }
 
+/// Returns the identities of the databases in the direction's `to`, for the record of a move that has arrived there.
+///
+/// They cannot wait for the next evaluation. The old primary may have been created anew and fenced during the move. It then
+/// has the newer epoch, and would pass for the service's database (right.toml: "an empty former primary").
+pub(crate) fn target_identities(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> BTreeSet<String> {
+    Observed::new(inputs, now, direction).targets().filter_map(|target| target.cluster.clone()).collect()
+}
+
 /// True if the direction's `to` is recorded to have data that the active region has lost.
 pub(crate) fn is_fuller_copy(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {
     inputs.ledger.roles.get(direction.service()).is_some_and(|roles| roles.fuller_copies.contains(&direction.pair.to))
