@@ -21,6 +21,7 @@ use crate::decide::placement::observe::other_rejoin::awaits_rejoin_by_other;
 use crate::decide::placement::observe::servers::{awaits_any_result, has_source_just_returned};
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::service_state::{ACTIVE, Database, OutageStage, Replication, Router, Writes};
+use crate::decide::placement::work::has_cheaper_remedy;
 use crate::decide::policy::{effective_mode, plan_duration};
 use crate::decide::regions::source::check_overwrite;
 use crate::decide::regions::stored::Direction;
@@ -405,8 +406,7 @@ fn needs_operator(
             !inputs.ledger.runs_of(id).any(|run| run.counts() && run.ended.is_some())
         }
         _ if awaits_any_result(inputs, now, &scenario.service) => false,
-        // The adoption pages, and closes the incident to which the commands of this page would refer.
-        _ if is_being_adopted(inputs, now, &scenario.service) => false,
+        _ if ends_without_failover(inputs, now, &scenario.service) => false,
         Hold::LagUnknown { .. } | Hold::LagAboveRpo { .. } if awaits_rejoin_by_other(inputs, now, index) => false,
         // The page offers the choices of that service first.
         Hold::ServiceStuck { service, .. } if awaits_any_result(inputs, now, service) => false,
@@ -420,9 +420,12 @@ fn needs_operator(
     }
 }
 
-fn is_being_adopted(inputs: Inputs<'_>, now: Now, service: &ServiceName) -> bool {
-    assess(inputs.settings, inputs, now, service).is_some_and(|assessment| {
-        matches!(assessment.required_work().action, Action::Adopt(_)) && is_adoptable(inputs, &assessment)
+/// True while the daemon is about to end the outage in another way, so that a page must not ask to accept a loss.
+fn ends_without_failover(inputs: Inputs<'_>, now: Now, service: &ServiceName) -> bool {
+    assess(inputs.settings, inputs, now, service).is_some_and(|assessment| match assessment.required_work().action {
+        // The adoption pages, and closes the incident to which the commands of this page would refer.
+        Action::Adopt(_) => is_adoptable(inputs, &assessment),
+        _ => has_cheaper_remedy(&assessment.member, &assessment.decision),
     })
 }
 
