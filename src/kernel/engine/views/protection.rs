@@ -11,7 +11,6 @@ use crate::decide::maintenance::blocking_window;
 use crate::decide::placement::observe::evidence::{evidence, replication_error};
 use crate::decide::placement::observe::shared_servers::stored_sharers;
 use crate::decide::placement::observe::standby::{standby_fact, standby_state};
-use crate::decide::placement::service_state::Database;
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
 use crate::engine::hanging_commits::hang_cause;
 use crate::engine::views::region_loss::RegionLoss;
@@ -143,7 +142,7 @@ fn check_target(
         let gap = ProtectionGap::SharesServer { service: direction.service(), other };
         broken.mark(Reason::PlanNotReady, || gap.to_string());
     }
-    let takes_writes = |other: &Direction<'_>| evidence(inputs, now, *other).target == Database::Writable;
+    let takes_writes = |other: &Direction<'_>| evidence(inputs, now, *other).target.takes_writes();
     if let Some(other) = directions.iter().find(|other| other.index != direction.index && takes_writes(other)) {
         broken.mark(Reason::NeedsReprotect, || standby_fact(*other, StandbyState::NeedsReprotect).to_string());
     }
