@@ -12,6 +12,7 @@ use crate::decide::placement::advice::advise;
 use crate::decide::placement::alert_state::{reminder_interval, reminder_key};
 use crate::decide::placement::observe::servers::awaits_any_result;
 use crate::decide::regions::stored::{active_directions, open_incident};
+use crate::journal::state::run::RunLedger;
 use crate::model::{Alert, AlertKey, Importance, NoticeKind, Now, ProbeName, ScenarioSettings, Symptom};
 use crate::notify::context::Emitter;
 use crate::notify::notifier::HangingCommits;
@@ -41,8 +42,10 @@ pub(super) fn track_hanging_commits(cx: &mut DecideContext<'_>, now: Now, index:
             reminded_at: None,
         });
         hanging.seen = now.mono;
-        let has_run = has_run(cx.inputs(), probe);
-        hanging.is_advice_outdated |= has_run && lacks_storage(cx.inputs(), probe);
+        let run = active_run(cx.inputs(), probe);
+        // A reprotect changes the choices only if it adds one, and one that fails is tried again and again.
+        hanging.is_advice_outdated |= run.is_some_and(|run| !run.is_reprotect()) && lacks_storage(cx.inputs(), probe);
+        let has_run = run.is_some();
         let needs_other_command =
             || !has_run && (hanging.is_advice_outdated || (hanging.lacks_choice && can_move(cx.inputs(), now, probe)));
         let is_due = now.mono.since(hanging.since) >= PAGE_AFTER || lacks_storage(cx.inputs(), probe);
@@ -93,9 +96,9 @@ fn is_reminder_due(inputs: Inputs<'_>, now: Now, probe: &ProbeName, hanging: Han
     hanging.is_reported && affected_scenario(inputs, probe).is_some_and(is_due)
 }
 
-fn has_run(inputs: Inputs<'_>, probe: &ProbeName) -> bool {
-    affected_scenario(inputs, probe)
-        .is_some_and(|scenario| scenario.regions.is_some() && inputs.ledger.active_run_of(&scenario.service).is_some())
+fn active_run<'a>(inputs: Inputs<'a>, probe: &ProbeName) -> Option<&'a RunLedger> {
+    let scenario = affected_scenario(inputs, probe).filter(|scenario| scenario.regions.is_some())?;
+    inputs.ledger.active_run_of(&scenario.service)
 }
 
 /// True if a plain `failover` would be offered and accepted.
