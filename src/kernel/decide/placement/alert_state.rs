@@ -377,10 +377,15 @@ impl Notified {
         }
     }
 
+    /// Notes a window that covers a recorded conflict. It may end before this process has observed the conflict itself.
+    pub(crate) fn note_window(&mut self) {
+        self.was_silenced |= !self.knows_conflict();
+    }
+
     /// Takes over a conflict that an earlier process has recorded. It is not known which command that page had. Only one
     /// that leaves a working service where it is can be no news.
     pub(crate) fn inherit_conflict(&mut self, state: &AlertState, active: &RegionName, is_silenced: bool) {
-        self.was_silenced = is_silenced;
+        self.was_silenced |= is_silenced;
         let moves = matches!(state.ways_out.first(), Some(WayOut::FailOver { to, .. } | WayOut::TakeOver { to }) if to != active);
         let notified = &mut self.state;
         // The record may be this process's own, of a stuck move. That page had no command for what the move has left.

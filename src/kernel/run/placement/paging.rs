@@ -120,7 +120,11 @@ pub(super) fn page_if_due(cx: &mut RunContext<'_>, now: Now, assessment: &Assess
 fn apply_rule(cx: &mut RunContext<'_>, now: Now, case: &Case<'_>, notified: &mut Notified, action: Action) {
     let state = &case.state;
     inherit_blocked_failover(cx.inputs(), case, notified);
-    let page_reason = notified.page_reason(state, case.is_silenced(cx.inputs()));
+    let is_silenced = case.is_silenced(cx.inputs());
+    if is_silenced && open_conflict(cx.inputs(), case.assessment.service()).is_some() {
+        notified.note_window();
+    }
+    let page_reason = notified.page_reason(state, is_silenced);
     // The new incident of a refusal that has lapsed pages by itself.
     let is_still_down = page_reason.is_none() && action != Action::AskAgain && is_reminder_due(cx, now, case, notified);
     let page_reason = page_reason.or(is_still_down.then_some(PageReason::StillDown));
