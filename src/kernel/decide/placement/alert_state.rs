@@ -300,6 +300,11 @@ impl Notified {
             if notified.attempt.is_some() && (notified.conflict().is_none() || state.incident.is_some()) {
                 notified.ways_out.clear();
             }
+            // So is the next loss of a database that has returned for this attempt.
+            let is_back = |fault: &(RegionName, Fault)| {
+                fault.1 == Fault::DatabaseIsDown && state.attempt.is_some() && !state.damage.faults.contains(fault)
+            };
+            notified.damage.faults.retain(|fault| !is_back(fault));
         }
         if !has_open_conflict {
             (notified.hindrance, self.was_silenced) = (None, false);
