@@ -6,10 +6,11 @@ use crate::model::{RegionName, ScenarioName, ServiceName};
 
 /// Only the application is down, and nothing speaks for the standby.
 #[derive(Debug, derive_more::Display)]
-#[display("the database in {active} works, and nothing shows that the application would do better in {standby}")]
-pub(crate) struct UnprovenBenefit {
-    pub(crate) active: RegionName,
-    pub(crate) standby: RegionName,
+pub(crate) enum UnprovenBenefit {
+    #[display("the database in {active} works, and nothing shows that the application would do better in {standby}")]
+    DatabaseWorks { active: RegionName, standby: RegionName },
+    #[display("the machines in {active} answer, and the application did not come up in {standby} at the last attempt")]
+    HasFailedThere { active: RegionName, standby: RegionName },
 }
 
 /// The service's record leads to none of its regions.

@@ -8,6 +8,7 @@ use crate::decide::placement::amount::Amount;
 use crate::decide::placement::choices::TakenDown;
 use crate::decide::placement::decision::{Objection, failover_objection};
 use crate::decide::placement::observe::evidence::evidence;
+use crate::decide::placement::observe::parts::is_process_unread;
 use crate::decide::placement::observe::servers::foreign_record;
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::service_state::{ACTIVE, Database};
@@ -27,10 +28,14 @@ pub(crate) fn choice_guard(cx: GuardContext<'_>, index: ScenarioIndex) -> Option
     let assessment = assess(inputs.settings, inputs, now, &scenario.service)?;
     assessment.target_of(direction)?;
     let allowed = current_authorization(inputs, now, scenario, incident).and_then(|given| given.allow_data_loss);
-    // A move that was just given up may have left the active database fenced. The next one would keep it so.
-    if assessment.member[ACTIVE].database == Database::Unknown
-        && inputs.ledger.newest_run_of(incident).is_some_and(RunLedger::is_superseded)
-        && evidence(inputs, now, direction).source_before_run == Some(Database::Fenced)
+    // A move that was just given up may have left the active database fenced, or its process stopped. The next one would keep
+    // it so.
+    let may_be_fenced = || {
+        assessment.member[ACTIVE].database == Database::Unknown
+            && evidence(inputs, now, direction).source_before_run == Some(Database::Fenced)
+    };
+    if inputs.ledger.newest_run_of(incident).is_some_and(RunLedger::is_superseded)
+        && (may_be_fenced() || is_process_unread(inputs, now, direction))
     {
         return Some(Guard::new(GuardName::Choice, Some(Hold::Confirming { until: now.wall })));
     }

@@ -6,14 +6,16 @@
 //! | work, and feed the standby | is healthy | a switchover, which loses nothing |
 //! | work, without proof that they feed it | is healthy | a failover, which fences them first |
 //! | work | is not seen to be healthy | one of these two, if an approver says so |
+//! | there are none, and the machines answer | did not come up at the last attempt | a failover, if an approver says so |
 //!
 //! A standby whose application runs and fails its check is a matter for the guard on `requires`.
 
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
+use crate::decide::placement::observe::parts::machines;
 use crate::decide::placement::observe::servers::Observed;
-use crate::decide::placement::service_state::Database;
+use crate::decide::placement::service_state::{Database, Machines};
 use crate::decide::policy::{plan_duration, time_to_decide};
 use crate::decide::regions::stored::{Direction, last_run_end};
 use crate::detect::detector::Detector;
@@ -23,8 +25,8 @@ use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::{ScenarioIndex, StepIndex};
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{
-    Applied, Arguments, EffectKind, Health, MonoTime, Now, Plan, Purpose, Requester, Role, ScenarioSettings, StepEnd,
-    Truth, Verdict,
+    AdjustmentKind, Applied, Arguments, EffectKind, Health, MonoTime, Now, Plan, Purpose, Requester, Role,
+    ScenarioSettings, StepEnd, Truth, Verdict,
 };
 use crate::plan::application::{application_probes, grow_beside_promotion};
 use crate::wording::placement::UnprovenBenefit;
@@ -132,17 +134,34 @@ fn is_standby_healthy(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) ->
     indexes.all(|index| index.is_some_and(|index| inputs.monitor.verdict(index, now.mono) == Verdict::Up))
 }
 
-/// Returns why only an approver may move the service: its databases work, and nothing speaks for the standby.
+/// Returns why only an approver may move the service: its region is there, and nothing speaks for the standby.
 pub(crate) fn unproven_benefit(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Option<UnprovenBenefit> {
     let direction = Direction::at(inputs.settings, index)?;
     let incident = inputs.ledger.open_incident(&direction.scenario.name)?;
-    if !is_application_failure(inputs, now, direction, incident)
-        || is_standby_healthy(inputs, now, direction)
-        || follows_failed_move(inputs, direction, incident)
+    let (active, standby) = (direction.pair.from.clone(), direction.pair.to.clone());
+    let doubt = if is_application_failure(inputs, now, direction, incident) {
+        UnprovenBenefit::DatabaseWorks { active, standby }
+    } else if machines(inputs, now, direction, &active) == Machines::Answer
+        && has_failed_in_target(inputs, direction, incident)
     {
+        UnprovenBenefit::HasFailedThere { active, standby }
+    } else {
         return None;
-    }
-    Some(UnprovenBenefit { active: direction.pair.from.clone(), standby: direction.pair.to.clone() })
+    };
+    (!is_standby_healthy(inputs, now, direction) && !follows_failed_move(inputs, direction, incident)).then_some(doubt)
+}
+
+/// True if a move of this outage has started the application in the direction's `to`, and was given up before it got to the
+/// traffic. Each further attempt would stop the application in `from` again, where it may serve in spite of its health check.
+fn has_failed_in_target(inputs: Inputs<'_>, direction: Direction<'_>, incident: &Incident) -> bool {
+    let start = AdjustmentKind::Start.in_region(&direction.pair.to);
+    let has_failed = |run: &RunLedger| {
+        let was_sent = |step: StepIndex| run.steps[step].attempts > 0;
+        run.is_superseded()
+            && run.sizing_steps(&start).into_iter().any(was_sent)
+            && !run.steps_with(EffectKind::Route).any(was_sent)
+    };
+    incident.run.is_some() && inputs.ledger.runs_of(&incident.id).any(has_failed)
 }
 
 /// True for the switchover of an outage, and for the run of a member that has gone along with one.

@@ -74,6 +74,19 @@ pub(crate) fn lacks_process(inputs: Inputs<'_>, now: Now, direction: Direction<'
     processes.any(|process| process.serves_clients && runs(inputs, now, service, process, region) == Truth::False)
 }
 
+/// True if the machines in the direction's `from` answer, and a process that clients need has not been read since the last run.
+pub(crate) fn is_process_unread(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    let (service, region) = (direction.service(), &direction.pair.from);
+    let mut processes = inputs.decider.parts().of(service).processes.iter();
+    machines(inputs, now, direction, region) == Machines::Answer
+        && processes.any(|process| {
+            let probe = process.probes.get(region).and_then(|probe| inputs.monitor.detector(probe));
+            process.serves_clients
+                && probe.is_some_and(|probe| probe.has_current_facts(now.mono))
+                && runs(inputs, now, service, process, region) == Truth::Unknown
+        })
+}
+
 /// True if the daemon is about to start the processes in the direction's `from`.
 pub(crate) fn is_start_pending(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {
     let mut pending = inputs.ledger.resizes.get(direction.service()).into_iter().flatten();
