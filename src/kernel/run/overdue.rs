@@ -24,7 +24,7 @@ use crate::run::state::activity::ActivityState;
 use crate::run::state::driver::Driver;
 use crate::run::steps::delegate::Barriers;
 use crate::run::steps::end::stop_of;
-use crate::run::steps::retry::is_optional;
+use crate::run::steps::retry::{accompanies_recovery, is_optional};
 use crate::run::title::step_title;
 use crate::wording::advice::{Advice, Suggestion};
 use crate::wording::{Headline, Lateness, RunFact, SlowStep, StepTitle};
@@ -81,7 +81,9 @@ pub(crate) fn timing(cx: &RunContext<'_>, now: Now, driver: &Driver) -> Option<T
     let is_recovery = !matches!(run.purpose, Purpose::Drill { .. } | Purpose::TwoPrimaries { .. });
     let interrupted_at = interruption(cx.inputs(), run);
     let is_outage = !run.is_planned() || run.has_begun_move() || interrupted_at.is_some();
-    if !is_recovery || !is_outage || run.is_recovered() {
+    // The member that is down waits for the others, so its own run shows nothing of a step that hangs in theirs.
+    let is_awaited = is_outage || accompanies_recovery(cx.journal.ledger(), run);
+    if !is_recovery || !is_awaited || run.is_recovered() {
         return None;
     }
     // A planned move has no RTO: any overrun after its fence is unplanned downtime.
@@ -95,7 +97,8 @@ pub(crate) fn timing(cx: &RunContext<'_>, now: Now, driver: &Driver) -> Option<T
     let holding = failing.filter(|(at, _)| *at <= now.mono && !is_paused);
     let slowest = match is_paused {
         true => paused_interruption(now, run, interrupted_at),
-        false => holding.or_else(|| first_overrun(cx.inputs(), run, driver)),
+        false if is_outage => holding.or_else(|| first_overrun(cx.inputs(), run, driver)),
+        false => holding,
     };
     let warn_at = slowest.filter(|_| is_paused || !cx.is_suspended(&run.id)).map(|(at, _)| match due {
         // Warn early enough to leave an operator a quarter of the RTO.

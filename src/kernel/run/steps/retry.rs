@@ -83,7 +83,7 @@ pub(crate) fn response_deadline(run: &RunLedger, index: StepIndex, activity: &Ac
 
 /// True if the run goes along with a move that is to end another member's outage. It looks planned, because its own
 /// service works. But if it gave up or waited for a person where its lead tries again, the whole unit would.
-pub(super) fn accompanies_recovery(ledger: &Ledger, run: &RunLedger) -> bool {
+pub(crate) fn accompanies_recovery(ledger: &Ledger, run: &RunLedger) -> bool {
     ledger.lead_of(run).is_some_and(|lead| lead.has_outage() && lead.restores_service())
 }
 
