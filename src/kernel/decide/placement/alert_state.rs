@@ -287,8 +287,7 @@ impl Notified {
     }
 
     /// Takes in the changes that need no page, and forgets what belongs to an earlier incident, run or conflict.
-    /// `down_at` is the start of the downtime, if that is new.
-    pub(crate) fn follow(&mut self, state: &AlertState, has_open_conflict: bool, down_at: MonoTime) {
+    pub(crate) fn follow(&mut self, state: &AlertState, has_open_conflict: bool) {
         let notified = &mut self.state;
         if notified.incident != state.incident {
             (notified.incident, notified.unobserved, self.has_advice) = (state.incident.clone(), Vec::new(), false);
@@ -320,6 +319,10 @@ impl Notified {
             (notified, Some(delay)) => *notified = Some(Delay { pace: Pace::Unknown, ..delay.clone() }),
             (_, None) => {}
         }
+    }
+
+    /// Takes in whether customers are down. `down_at` is the start of the downtime, if that is new.
+    pub(crate) fn follow_downtime(&mut self, state: &AlertState, has_open_conflict: bool, down_at: MonoTime) {
         self.down_since = state.damage.is_down.then(|| self.down_since.unwrap_or(down_at));
         // The record of a conflict outlasts a restart.
         self.is_outage_reported = state.damage.is_down && (self.is_outage_reported || has_open_conflict);
@@ -459,7 +462,8 @@ mod tests {
 
     fn after_page(state: &AlertState) -> Notified {
         let mut notified = Notified::default();
-        notified.follow(state, false, at(0));
+        notified.follow(state, false);
+        notified.follow_downtime(state, false, at(0));
         match state.conflict() {
             Some(_) => notified.note_report(state, Some(PageReason::Worse), false, at(0)),
             None => notified.note_page(state, true, at(0)),
@@ -511,7 +515,7 @@ mod tests {
         let mut evaluate = |deadline, pace, step: &str| {
             let delay = Delay { run: "R-1".into(), deadline, pace, step: Some(step.into()) };
             let state = AlertState { delay: Some(delay), ..AlertState::default() };
-            notified.follow(&state, false, at(0));
+            notified.follow(&state, false);
             notified.page_reason(&state, false).inspect(|page_reason| notified.note_reason(&state, *page_reason, at(0)))
         };
         assert_eq!(evaluate(Deadline::Ahead, Pace::WithinEstimate, "fence"), None);
@@ -535,7 +539,7 @@ mod tests {
         assert_eq!(notified.reminder_at(RTO, Some(wall(1_040)), now), Some(at(340)));
         assert_eq!(notified.reminder_at(Duration::from_secs(5), None, now), Some(at(60)));
         state.damage.is_down = false;
-        notified.follow(&state, false, at(50));
+        notified.follow_downtime(&state, false, at(50));
         assert_eq!(notified.reminder_at(RTO, None, now), None);
     }
 }

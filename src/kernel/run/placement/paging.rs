@@ -78,7 +78,14 @@ impl<'a> Case<'a> {
     fn take_notified(&self, cx: &mut RunContext<'_>, now: Now) -> Notified {
         let service = self.assessment.service();
         let mut notified = cx.decider.notified.remove(service).unwrap_or_default();
-        notified.follow(&self.state, open_conflict(cx.inputs(), service).is_some(), self.down_at(cx.inputs(), now));
+        let (inputs, has_open_conflict) = (cx.inputs(), open_conflict(cx.inputs(), service).is_some());
+        notified.follow(&self.state, has_open_conflict);
+        // Just after a run the databases are unknown, and that ends no outage.
+        let is_unread =
+            || self.assessment.member[ACTIVE].database == Database::Unknown && awaits_any_result(inputs, now, service);
+        if self.state.damage.is_down || !is_unread() {
+            notified.follow_downtime(&self.state, has_open_conflict, self.down_at(inputs, now));
+        }
         notified
     }
 

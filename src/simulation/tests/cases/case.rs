@@ -35,7 +35,8 @@ impl Case {
         let model = setup.model();
         let parse = |sentence: &str| events::parse(sentence, Names(model)).unwrap();
         let mut properties = vec![parse("every step takes 0s"), parse("every call takes 190ms")];
-        let services = &SERVICES[..if setup.database.is_empty() { 0 } else { setup.services }];
+        let services =
+            &SERVICES[..if setup.database.is_empty() || !setup.checks_by_writing { 0 } else { setup.services }];
         properties.extend(services.iter().map(|name| parse(&format!("service {name} checks its health by writing"))));
         if setup.database == "rds" {
             properties.push(parse("shop-rds-a is Single-AZ"));

@@ -72,6 +72,7 @@ fn the_downtime_of_a_switchover_outlasts_a_restart() {
     let before = since(&case);
     case.run_for(5);
     case.given("daemon restarts");
+    case.run_for(3);
     case.expect(20, |case| since(case).is_some());
     assert_eq!(since(&case), before);
 }
@@ -88,13 +89,18 @@ fn a_stop_at_the_router_pages_once() {
 }
 
 #[test]
-fn a_return_is_no_outage_of_the_region_that_it_leaves() {
-    let mut case = stopped_switchover();
-    case.given("step grow-autoscaling takes 10s");
+fn a_return_is_an_outage_of_the_region_that_it_restores() {
+    let mut case = Case::new(Setup { checks_by_writing: false, ..Setup::default() });
+    case.given("step route-route53 fails");
+    case.command(switchover(SHOP, B)).expect("started");
+    case.expect(120, |case| case.pages("shop is down in a") == 1);
+    case.given("step route-route53 works");
+    case.given("step promote-postgres takes 10s");
     case.follow_advice("To stay in a");
     case.expect(30, |case| case.runs_of("reinstate") == 1);
-    let blames_target = |case: &Case| outage(case).is_some_and(|text| text.contains("DOWN in b"));
-    assert!(!case.run_until(120, blames_target), "{:?}", outage(&case));
+    case.run_for(5);
+    assert!(outage(&case).is_some_and(|text| text.contains("DOWN in a")), "{:?}\n{}", outage(&case), case.trace());
+    case.expect(120, |case| case.is_serving() && outage(case).is_none());
 }
 
 #[test]

@@ -68,6 +68,8 @@ pub(super) struct Setup {
     pub(super) database: &'static str,
     pub(super) has_agents: bool,
     pub(super) has_backup: bool,
+    /// False if the health check passes behind a fence, so that a fence opens no incident.
+    pub(super) checks_by_writing: bool,
     pub(super) has_traffic_probes: bool,
     pub(super) schedule: Option<&'static str>,
     pub(super) standby: Standby,
@@ -89,6 +91,7 @@ impl Default for Setup {
             database: "postgres",
             has_agents: false,
             has_backup: false,
+            checks_by_writing: true,
             has_traffic_probes: true,
             schedule: None,
             standby: Standby::Running,
