@@ -30,8 +30,12 @@ fn every_fact_about_a_standby() {
         SwitchoverObstacle::RoutingUnavailable,
         SwitchoverObstacle::Expired,
     ];
+    let doubts = [
+        UnprovenBenefit::DatabaseWorks { active: "east".into(), standby: "west".into() },
+        UnprovenBenefit::HasFailedThere { active: "east".into(), standby: "west".into() },
+    ];
     let sections = [
-        format!("# UnprovenBenefit\n{}\n", UnprovenBenefit { active: "east".into(), standby: "west".into() }),
+        display(source, "UnprovenBenefit", &doubts),
         display(source, "StandbyFact", &states),
         display(source, "SwitchoverObstacle", &obstacles),
     ];
