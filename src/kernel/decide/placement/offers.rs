@@ -175,7 +175,11 @@ fn is_advisable(member: &ServiceState, circumstances: Circumstances, choice: Cho
         && choice.region != ACTIVE
         && choice.loss > Writes::WithinRpo
         && !member.has_clients(choice.region);
-    let has_no_database = choice.region == ACTIVE && circumstances.is_active_silent;
+    // The active database has lost its data during the move, and the target has it.
+    let is_emptied = member.current_move().is_some_and(|current| {
+        current.stage >= MoveStage::Promoted && !current.is_ending && member[current.to].data == Data::AheadOfActive
+    });
+    let has_no_database = choice.region == ACTIVE && (circumstances.is_active_silent || is_emptied);
     // The move would only stop the application where it can still be started.
     let has_no_machines = member[choice.region].is_silent() && member[ACTIVE].machines == Machines::Answer;
     let is_useless = is_gamble || is_needless_loss || has_no_database || has_no_machines;

@@ -7,8 +7,11 @@ use crate::decide::placement::observe::servers::{Observed, is_empty};
 use crate::decide::placement::service_state::{Data, Database};
 use crate::decide::regions::stored::Direction;
 use crate::detect::detector::Detector;
-use crate::detect::replication::lineage::{UnknownLoss, has_lost_log_of, same_cluster, was_replaced_beside};
+use crate::detect::replication::lineage::{
+    UnknownLoss, has_lost_log_of, same_cluster, was_emptied_beside, was_replaced_beside,
+};
 use crate::detect::replication::setback::SetbackKind;
+use crate::journal::state::run::RunLedger;
 use crate::model::response::service_roles::PendingReason;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{Importance, Now, RegionName, Role};
@@ -28,6 +31,8 @@ pub(super) fn data(inputs: Inputs<'_>, observed: Observed<'_>, direction: Direct
         .is_some_and(|roles| !roles.fuller_copies.is_subset(&roles.test_copies));
     if is_fuller_copy(inputs, direction) {
         if has_true_copy && direction.is_test_copy(inputs.ledger) { Data::Tested } else { Data::AheadOfActive }
+    } else if was_source_replaced_in_move(inputs, observed, direction) {
+        Data::AheadOfActive
     } else if observed.pairs().filter(|(source, target)| !same_cluster(source, target)).any(is_foreign) {
         Data::Foreign
     } else if observed.pairs().next().is_some() && observed.pairs().all(is_emptied) {
@@ -37,6 +42,27 @@ pub(super) fn data(inputs: Inputs<'_>, observed: Observed<'_>, direction: Direct
     } else {
         Data::Service
     }
+}
+
+/// True if a database that the service is leaving has been created anew since its successor was promoted.
+///
+/// No fuller copy is recorded during a move. The target would count as the stranger, and to stay with the empty server would
+/// seem to lose nothing. The run's epoch shows that the target is still the server that it has promoted.
+fn was_source_replaced_in_move(inputs: Inputs<'_>, observed: Observed<'_>, direction: Direction<'_>) -> bool {
+    let Some(run) = direction.active_move(inputs.ledger).filter(|run| run.may_have_promoted()) else { return false };
+    // The lead promotes a database that they share.
+    let epoch = inputs.ledger.lead_of(run).unwrap_or(run).epoch;
+    observed.pairs().any(|(source, target)| {
+        target.epoch() >= Some(epoch)
+            && !is_empty(target)
+            && target.emptied_at.is_none()
+            && (was_emptied_beside(source, target) || (!same_cluster(source, target) && !has_restored_backup(run)))
+    })
+}
+
+/// A server that was restored from a dump has an identity of its own.
+fn has_restored_backup(run: &RunLedger) -> bool {
+    run.restored_backups().next().is_some()
 }
 
 /// Records the identities of the active databases, once the journal has anything to say about the service. A fence
