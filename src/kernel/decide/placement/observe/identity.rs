@@ -7,9 +7,7 @@ use crate::decide::placement::observe::servers::{Observed, is_empty};
 use crate::decide::placement::service_state::{Data, Database};
 use crate::decide::regions::stored::Direction;
 use crate::detect::detector::Detector;
-use crate::detect::replication::lineage::{
-    UnknownLoss, has_lost_log_of, same_cluster, was_emptied_beside, was_replaced_beside,
-};
+use crate::detect::replication::lineage::{UnknownLoss, has_lost_log_of, same_cluster, was_replaced_beside};
 use crate::detect::replication::setback::SetbackKind;
 use crate::journal::state::run::RunLedger;
 use crate::model::response::service_roles::PendingReason;
@@ -48,16 +46,15 @@ pub(super) fn data(inputs: Inputs<'_>, observed: Observed<'_>, direction: Direct
 ///
 /// No fuller copy is recorded during a move. The target would count as the stranger, and to stay with the empty server would
 /// seem to lose nothing. The run's epoch shows that the target is still the server that it has promoted.
+///
+/// Only a new identity counts. A cache that restarts empty must not take away the way back.
 fn was_source_replaced_in_move(inputs: Inputs<'_>, observed: Observed<'_>, direction: Direction<'_>) -> bool {
     let Some(run) = direction.active_move(inputs.ledger).filter(|run| run.may_have_promoted()) else { return false };
     // The lead promotes a database that they share.
     let epoch = inputs.ledger.lead_of(run).unwrap_or(run).epoch;
-    observed.pairs().any(|(source, target)| {
-        target.epoch() >= Some(epoch)
-            && !is_empty(target)
-            && target.emptied_at.is_none()
-            && (was_emptied_beside(source, target) || (!same_cluster(source, target) && !has_restored_backup(run)))
-    })
+    let is_replaced =
+        |(source, target): (&Detector, &Detector)| !same_cluster(source, target) && target.epoch() >= Some(epoch);
+    !has_restored_backup(run) && observed.pairs().any(is_replaced)
 }
 
 /// A server that was restored from a dump has an identity of its own.
