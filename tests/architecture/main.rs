@@ -181,6 +181,24 @@ fn placement_reads_probes_only_to_build_the_situation() {
     assert_none("these must ask `decide::placement::observe` instead of a probe", outside);
 }
 
+/// The parts of `observe` that record the evidence, or return a whole assessment or alert state.
+const WHOLE_OBSERVATIONS: [&str; 3] =
+    ["decide::placement::observe", "decide::placement::observe::alert_state", "decide::placement::observe::track"];
+
+#[test]
+fn what_acts_on_a_placement_asks_for_no_evidence() {
+    let kernel = Crate::load("src/kernel");
+    let uses = kernel.dependencies().into_iter().map(|(from, to)| (from.join("::"), to.join("::")));
+    let mut uses: Vec<_> = uses
+        .filter(|(from, _)| from.starts_with("run::placement"))
+        .filter(|(_, to)| to.starts_with("decide::placement::observe") || to.starts_with("detect"))
+        .collect();
+    assert!(!uses.is_empty(), "no use of the assessment was found");
+    uses.retain(|(_, to)| !WHOLE_OBSERVATIONS.contains(&to.as_str()));
+    let uses = uses.iter().map(|(from, to)| format!("{from} uses {to}"));
+    assert_none("read this in `decide::placement::prepare`, and pass on an `Operation`", uses);
+}
+
 /// The detection budget must assume the probe runner's actual concurrency.
 #[test]
 fn budget_and_probe_runner_agree_on_concurrency() {

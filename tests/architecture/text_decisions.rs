@@ -64,7 +64,7 @@ const READERS: [(&str, &[&str]); 7] = [
             "engine::commands::moves::reprotect::check_reprotect",
             "journal::state::values::is_disposable",
             "journal::state::values::makes_copy",
-            "run::placement::outcome::from_run",
+            "decide::regions::saved_writes::from_run",
         ],
     ),
     (

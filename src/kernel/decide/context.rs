@@ -4,10 +4,11 @@ use crate::decide::decider::Decider;
 use crate::detect::monitor::Monitor;
 use crate::event::buffer::Effects;
 use crate::journal::cluster::status::DaemonStatus;
+use crate::journal::queries::is_paused;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::times::MonotonicTimes;
 use crate::journal::writer::Journal;
-use crate::model::Settings;
+use crate::model::{RunId, Settings};
 use crate::notify::context::{Emitter, NotifyContext};
 use crate::notify::inputs::NotifyInputs;
 use crate::notify::notifier::Notifier;
@@ -25,6 +26,12 @@ pub(crate) struct Inputs<'a> {
 }
 
 impl<'a> Inputs<'a> {
+    /// True if the run must neither start nor time out anything now: it is paused, the state is in doubt, or the daemon
+    /// is shutting down.
+    pub(crate) fn is_suspended(self, run: &RunId) -> bool {
+        is_paused(self.ledger, run) || self.status.doubt().is_some() || self.status.is_shutting_down()
+    }
+
     pub(crate) fn for_notices(self) -> NotifyInputs<'a> {
         let Self { settings, ledger, times, notifier, .. } = self;
         NotifyInputs { settings, ledger, times, notifier }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::model::{EffectKind, Plan, Step, StepName, Work};
+use crate::model::{Arguments, EffectKind, Plan, PlanName, Settings, Step, StepName, Work};
 use crate::plan::ancestors;
 use crate::plan::moves::effect;
 
@@ -49,4 +49,8 @@ pub(crate) fn insert_before_routes(plan: &mut Plan, mut new: Step) {
         route.after.push(new.name.clone());
     }
     plan.steps.insert(first, new);
+}
+
+pub(crate) fn bind_plan(settings: &Settings, name: Option<&PlanName>, arguments: &Arguments) -> Option<Plan> {
+    settings.plan(name?)?.bind(arguments).ok()
 }

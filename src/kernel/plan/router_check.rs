@@ -2,12 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use crate::model::execution::action_facts::ActionFacts;
 use crate::model::execution::reference::Reference;
-pub(crate) use crate::model::execution::router_check::is_router_check;
-pub use crate::model::execution::router_check::{checked_route, router_check};
+use crate::model::execution::touch::ResourceKind;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{ActionSpec, EffectKind, HumanDuration, OnError, Plan, Step, StepName, Terms, Work};
 use crate::plan::moves::{effect, first_interruptions, steps_before};
+
+pub(crate) use crate::model::execution::router_check::is_router_check;
+pub use crate::model::execution::router_check::{checked_route, router_check};
 
 /// Returns a check for each router that the move needs after its promotion, and that `needs_proof`.
 pub(crate) fn router_checks(plan: &Plan, needs_proof: impl Fn(&ActionSpec) -> bool) -> Vec<Step> {
@@ -49,4 +52,12 @@ pub(crate) fn insert_router_checks(plan: &mut Plan, mut checks: Vec<Step>) {
         plan.steps[index].after.extend(checks.iter().map(|check| check.name.clone()));
     }
     plan.steps.splice(position..position, checks.into_iter().map(|check| Step { after: after.clone(), ..check }));
+}
+
+/// Returns the steps that prove the routers of a move. This daemon's own switches need no proof.
+pub(crate) fn checks_of(facts: &ActionFacts, plan: &Plan) -> Vec<Step> {
+    router_checks(plan, |route| {
+        let touches = facts.touches(route, &plan.parameters);
+        touches.iter().any(|touch| touch.bucket().0 != ResourceKind::HealthSwitch)
+    })
 }

@@ -5,10 +5,11 @@ use crate::decide::decider::Decider;
 use crate::detect::monitor::Monitor;
 use crate::event::buffer::Effects;
 use crate::journal::cluster::status::DaemonStatus;
-use crate::journal::queries::is_paused;
 use crate::journal::writer::Journal;
+use crate::model::execution::action_facts::ActionFacts;
 use crate::model::{RunId, Settings};
-use crate::notify::context::{Emitter, NotifyContext};
+use crate::notify::context::Emitter;
+use crate::notify::context::NotifyContext;
 use crate::notify::notifier::Notifier;
 use crate::run::runs::Runs;
 
@@ -25,10 +26,8 @@ pub(crate) struct RunContext<'a> {
 }
 
 impl RunContext<'_> {
-    /// True if the run must neither start nor time out anything now: it is paused, the state is in doubt, or the daemon
-    /// is shutting down.
     pub(crate) fn is_suspended(&self, run: &RunId) -> bool {
-        is_paused(self.journal.ledger(), run) || self.status.doubt().is_some() || self.status.is_shutting_down()
+        self.inputs().is_suspended(run)
     }
 
     pub(crate) fn inputs(&self) -> Inputs<'_> {
@@ -37,8 +36,13 @@ impl RunContext<'_> {
     }
 
     pub(crate) fn decide_context(&mut self) -> DecideContext<'_> {
-        let Self { settings, journal, status, notifier, effects, monitor, decider, .. } = self;
-        DecideContext { settings, journal, status, notifier, effects, monitor, decider }
+        self.decide_context_with_facts().0
+    }
+
+    /// Also returns what is known about the actions of plans.
+    pub(crate) fn decide_context_with_facts(&mut self) -> (DecideContext<'_>, &ActionFacts) {
+        let Self { settings, journal, status, notifier, effects, monitor, decider, runs } = self;
+        (DecideContext { settings, journal, status, notifier, effects, monitor, decider }, runs.facts())
     }
 }
 

@@ -3,6 +3,7 @@
 //! A step is observe → (journal intent) → apply → (journal outcome) → verify. State that must survive a crash is in the
 //! ledger. The state of a driver can be recovered by observing.
 
+use crate::decide::regions::outcome::activate_target;
 use crate::decide::regions::stored::is_standby_run;
 use crate::journal::state::run::StepState;
 use crate::model::indexes::StepIndex;
@@ -17,7 +18,6 @@ use crate::run::guards::evidence::pass_evidence_gate;
 use crate::run::guards::gate::{GateResult, pass_gate, watch_guards};
 use crate::run::guards::precheck::drive_precheck;
 use crate::run::overdue::check_overdue;
-use crate::run::placement::outcome::activate_target;
 use crate::run::resize::outcome::resize_failure;
 use crate::run::state::activity::{Activity, ActivityState, CALL_GRACE};
 use crate::run::state::driver::{Driver, relied_on};
@@ -83,7 +83,7 @@ fn drive_once(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, barriers: 
     if run.abort.is_some() {
         return drive_abort(cx, now, driver);
     }
-    activate_target(cx, now, &driver.run);
+    activate_target(&mut cx.decide_context(), now, &driver.run);
     let run = cx.journal.run(&driver.run);
     let has_verdict = run.judged.is_some();
     if run.is_complete() && !run.is_drill() {

@@ -3,6 +3,7 @@
 use crate::decide::context::Inputs;
 use crate::decide::one_way::new_side::new_side_incident;
 use crate::decide::placement::advice::{alternatives, outage_of};
+use crate::decide::regions::outcome::{describe_end, record_results};
 use crate::decide::regions::stored::{active_directions, only_lost_standby, open_incident};
 use crate::decide::sizes::differences::compare_after_run;
 use crate::journal::state::run::{RunLedger, StepState};
@@ -10,7 +11,6 @@ use crate::model::{Applied, EffectKind, Importance, JournalEntry, NoticeKind, No
 use crate::notify::context::Emitter;
 use crate::plan::backup::BackupPlan;
 use crate::run::context::RunContext;
-use crate::run::placement::outcome::{describe_end, record_results};
 use crate::run::resize::outcome::record_resize;
 use crate::run::state::driver::Driver;
 use crate::run::steps::end::run_time;
@@ -23,7 +23,7 @@ pub(crate) fn end_run(cx: &mut RunContext<'_>, now: Now, driver: &Driver, result
     if is_resize {
         record_resize(cx, now, &driver.run);
     } else {
-        record_results(cx, now, &driver.run, result);
+        record_results(&mut cx.decide_context(), now, &driver.run, result);
     }
     // Once the run has ended, nothing is known about the databases until they are probed again.
     let (advice, outage) = match result {

@@ -9,9 +9,10 @@ use crate::model::{
     Arguments, Importance, NoticeKind, Now, PlanName, Purpose, RunId, RunKind, ScenarioSettings, WallTime,
 };
 use crate::notify::context::Emitter;
+use crate::plan::edit::bind_plan;
 use crate::run::context::RunContext;
 use crate::run::drills::start::synthetic_scenario;
-use crate::run::start::{NewRun, bind_plan, start_plan};
+use crate::run::start::{NewRun, start_plan};
 use crate::wording::DaemonFact;
 
 /// The time for which a run lets a drill finish. Starting ends the drill.

@@ -6,23 +6,23 @@ use crate::decide::placement::observe::control::take_control;
 use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::observe::fault::lossless_plan;
 use crate::decide::placement::observe::parts::machines;
+use crate::decide::placement::operation::PreparedRun;
 use crate::decide::placement::service_state::{Database, Machines, Traffic};
 use crate::decide::regions::all_active::{open_healthy_regions, size_for_load};
+use crate::decide::regions::enlist::enlist_services;
 use crate::decide::regions::stored::{Direction, is_standby_run};
 use crate::journal::state::incident::Incident;
 use crate::journal::state::run::StepState;
 use crate::journal::writer::nothing_depends_on;
-use crate::model::execution::touch::ResourceKind;
-use crate::model::response::service_roles::SharedMove;
 use crate::model::text::without_output;
 use crate::model::{
-    AbortCause, Arguments, Importance, JournalEntry, NoticeKind, Now, Plan, PlanName, Purpose, RunId, RunKind,
-    ScenarioSettings, Settings, Step,
+    AbortCause, Arguments, Importance, JournalEntry, NoticeKind, Now, Plan, Purpose, RunId, RunKind, ScenarioSettings,
 };
 use crate::notify::context::Emitter;
 use crate::plan::backup::BackupPlan;
+use crate::plan::edit::bind_plan;
 use crate::plan::moves::{moves, preparations};
-use crate::plan::router_check::{insert_router_checks, router_checks};
+use crate::plan::router_check::{checks_of, insert_router_checks};
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
 use crate::run::drills::lifecycle::preempt_drill;
@@ -65,8 +65,9 @@ pub(crate) fn start_run(
     start_plan(cx, now, admitted, NewRun { scenario, incident, purpose, plan, kind: RunKind::Ungraceful })
 }
 
-pub(crate) fn bind_plan(settings: &Settings, name: Option<&PlanName>, arguments: &Arguments) -> Option<Plan> {
-    settings.plan(name?)?.bind(arguments).ok()
+pub(crate) fn start_prepared(cx: &mut RunContext<'_>, now: Now, run: PreparedRun) -> Option<RunId> {
+    let PreparedRun { admitted, scenario, incident, purpose, plan, kind } = run;
+    start_plan(cx, now, admitted, NewRun { scenario: &scenario, incident: incident.as_ref(), purpose, plan, kind })
 }
 
 /// Starts a run.
@@ -78,7 +79,7 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, 
     }
     let direction = Direction::named(cx.settings, cx.inputs(), &scenario.name);
     if admitted.moves() && direction.is_some_and(|direction| may_cut_off_clients(cx.inputs(), now, direction, &plan)) {
-        let checks = checks_of(cx, &plan);
+        let checks = checks_of(cx.runs.facts(), &plan);
         insert_router_checks(&mut plan, checks);
     }
     if let Some(direction) = direction.filter(|_| admitted.takes_control()) {
@@ -129,7 +130,8 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, 
     if admitted.leads()
         && let Some(direction) = direction
     {
-        enlist_services(cx, now, &direction.moving_along(cx.settings, cx.inputs()), &run);
+        let others = direction.moving_along(cx.settings, cx.inputs());
+        enlist_services(&mut cx.decide_context(), now, &others, &run);
     }
     if is_drill {
         let subject = RunFact::Started { procedure: None, purpose: &purpose, is_lossless: false }.of(&run);
@@ -175,19 +177,6 @@ fn cancel_fence(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>) {
     }
 }
 
-/// Records for these other services of the unit that they must accompany this run.
-pub(crate) fn enlist_services(cx: &mut RunContext<'_>, now: Now, others: &[Direction<'_>], lead: &RunId) {
-    if moves(&cx.journal.run(lead).plan).next().is_none() {
-        return;
-    }
-    for other in others {
-        other.update_roles(&mut cx.decide_context(), now, |roles| {
-            roles.shared_move = Some(SharedMove { lead: lead.clone(), run: None });
-            roles.request = None;
-        });
-    }
-}
-
 /// True if the database or the process that a move leaves may work and have the clients, now or by the time that the
 /// move interrupts them.
 fn may_cut_off_clients(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, plan: &Plan) -> bool {
@@ -199,14 +188,6 @@ fn may_cut_off_clients(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, p
         source => matches!(source, Database::Writable | Database::Unspecified | Database::Unknown),
     };
     may_work && observed.source_traffic != Traffic::Elsewhere
-}
-
-/// Returns the steps that prove the routers of a move. This daemon's own switches need no proof.
-pub(crate) fn checks_of(cx: &RunContext<'_>, plan: &Plan) -> Vec<Step> {
-    router_checks(plan, |route| {
-        let touches = cx.runs.facts().touches(route, &plan.parameters);
-        touches.iter().any(|touch| touch.bucket().0 != ResourceKind::HealthSwitch)
-    })
 }
 
 /// Resumes the runs that the previous process or leader left. Their in-flight calls have unknown outcomes.

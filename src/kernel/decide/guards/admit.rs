@@ -283,3 +283,14 @@ fn can_take_control(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> b
     !is_other_daemon_alive(inputs, now, direction)
         && unknown_epoch(inputs.ledger, direction.service()).is_none_or(|epoch| can_adopt(inputs, epoch))
 }
+
+/// Admits a fence or a resize, which may run beside the service's own run.
+pub(crate) fn admit_beside(
+    inputs: Inputs<'_>,
+    now: Now,
+    occasion: Occasion,
+    scenario: &ScenarioSettings,
+) -> Option<Admitted> {
+    let beside = if inputs.status.serial_runs_only() { None } else { inputs.ledger.active_run_of(&scenario.service) };
+    admit(inputs, now, Request { despite: beside.map(|run| &run.id), ..Request::new(occasion, scenario) }).ok()
+}

@@ -7,4 +7,5 @@ pub(crate) mod dependencies;
 pub(crate) mod evaluate;
 pub(crate) mod guard;
 pub(crate) mod limits;
+pub(crate) mod switchover;
 pub(crate) mod target;

@@ -2,14 +2,14 @@
 //!
 //! ```text
 //! servers, traffic ─┐
-//!                   ├─→ situation ─→ choices ─→ decision ─→ work ─→ a record, or a run (run/placement)
+//!                   ├─→ situation ─→ choices ─→ decision ─→ work ─→ prepare ─→ an operation (run/placement)
 //! journal ──────────┘                   └─→ offers ─→ alert state ─→ a page, with advice
 //! ```
 //!
 //! Read `service_state`, `situation`, `choices`, `decision` with `ending`, `work` with `conflict`, and `offers` in that
 //! order. They are pure, and know no clock, probe or text, so `model_check` can search every history of a small world
-//! through them. `observe` builds what they read, `alert_state` says when people are paged, and `advice` words what
-//! `offers` has selected.
+//! through them. `observe` builds what they read, `prepare` turns the work into a run to start or end, `alert_state` says
+//! when people are paged, and `advice` words what `offers` has selected.
 //!
 //! A *unit* is the services that must move together, because they share a database or a name. Each is a *member* of it.
 //!
@@ -53,7 +53,11 @@ mod examples;
 mod model_check;
 pub(crate) mod observe;
 pub(crate) mod offers;
+pub(crate) mod operation;
+pub(crate) mod prepare;
 pub(crate) mod record;
+pub(crate) mod router_notices;
 pub(crate) mod service_state;
 pub(crate) mod situation;
+pub(crate) mod watch;
 pub(crate) mod work;

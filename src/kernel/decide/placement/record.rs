@@ -8,7 +8,7 @@ use crate::decide::placement::action::Action;
 use crate::decide::placement::alert_state::MIN_DURATION;
 use crate::decide::placement::decision::Relocation;
 use crate::decide::placement::observe::Assessment;
-use crate::decide::placement::observe::alert_state::{is_adoptable, is_being_set_right};
+use crate::decide::placement::observe::alert_state::is_adoptable;
 use crate::decide::placement::observe::control::{take_control, unknown_epoch};
 use crate::decide::placement::observe::evidence::traffic_probes;
 use crate::decide::placement::observe::identity::standbys_ahead_of;
@@ -46,7 +46,7 @@ fn find(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, work: &Requir
 
 /// Adopts what differs from the journal, once it has lasted.
 pub(crate) fn record_findings(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, work: &RequiredWork) {
-    if is_being_set_right(cx.inputs(), assessment) {
+    if assessment.is_being_set_right(cx.inputs()) {
         return;
     }
     let first = assessment.direction(ACTIVE);

@@ -4,6 +4,7 @@
 //! [`differences`] stay in the journal until a run finds the part in place, and that run waits for its [`turn`].
 
 pub(crate) mod differences;
+pub(crate) mod processes;
 pub(crate) mod region;
 pub(crate) mod turn;
 mod wanted;

@@ -3,6 +3,7 @@
 use crate::decide::guards::admit::{NotAdmitted, Occasion, Request, admit};
 use crate::decide::guards::target::StandbyApplication;
 use crate::decide::one_way::failback::{MoveKind, scenario_moved_by};
+use crate::decide::regions::enlist::enlist_again;
 use crate::decide::regions::parts::{leave_out, without};
 use crate::decide::regions::stored::Direction;
 use crate::decide::regions::target::take_over_incident;
@@ -30,9 +31,7 @@ use crate::plan::backup::{BackupPlan, BackupUse};
 use crate::run::backup::is_moving;
 use crate::run::context::RunContext;
 use crate::run::drills::start::{start_drill, synthetic_scenario};
-use crate::run::parameters::bind_parameters;
-use crate::run::parameters::touched_by;
-use crate::run::placement::take_part::enlist_again;
+use crate::run::parameters::{bind_parameters, touched_by};
 use crate::run::runs::Runs;
 use crate::run::start::{NewRun, start_plan};
 use crate::wording::commands::{MoveAnswer, MoveRefusal, RunAnswer, StartRefusal, WrongHandler};
@@ -179,7 +178,7 @@ fn start_manual_run(
     let Order { replaced, under_way, missing } = order.unwrap_or_default();
     if let Some((run, direction)) = under_way.zip(direction) {
         for member in direction.moving_along(cx.settings, cx.inputs()) {
-            enlist_again(cx, now, member);
+            enlist_again(&mut cx.decide_context(), now, member);
         }
         return Ok(Answer::for_run(MoveAnswer::AlreadyReturning { run: &run, region: &direction.pair.to }, &run));
     }

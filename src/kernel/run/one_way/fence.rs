@@ -1,11 +1,10 @@
 //! Starts the plan in a scenario's `fence_returned`.
 
-use crate::decide::guards::admit::Occasion;
+use crate::decide::guards::admit::{Occasion, admit_beside};
 use crate::decide::one_way::old_primary::is_old_primary_replaced;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{Arguments, Now, ProbeName, Purpose, RunKind, ScenarioSettings, ServiceName};
 use crate::run::context::RunContext;
-use crate::run::placement::reprotect::admit_beside;
 use crate::run::start::{NewRun, start_plan};
 
 /// Fences an old primary that accepts writes alongside the promoted server, if the scenario has a plan for that.

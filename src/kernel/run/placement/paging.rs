@@ -1,6 +1,5 @@
 //! Sends the pages that the rule in `decide::placement::alert_state` calls for.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -13,12 +12,11 @@ use crate::decide::placement::alert_state::{
 };
 use crate::decide::placement::conflict::{Conflict, breaks_silence};
 use crate::decide::placement::observe::alert_state::{
-    is_being_set_right, observe_alert_state, reportable_conflict, ways_out,
+    Settling, observe_alert_state, observe_settling, reportable_conflict, ways_out,
 };
-use crate::decide::placement::observe::evidence::evidence;
-use crate::decide::placement::observe::servers::{awaits_any_result, has_source_just_returned};
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::record::probe_traffic;
+use crate::decide::placement::router_notices::{announce_serving_standby, page_silent_router};
 use crate::decide::placement::service_state::{ACTIVE, Database, RegionId};
 use crate::decide::placement::work::RequiredWork;
 use crate::decide::regions::stored::{Direction, open_incident, store_roles, wake_at};
@@ -35,16 +33,8 @@ use crate::run::overdue::{Timing, is_paged_by_placement, lateness_subject, timin
 use crate::run::steps::delegate::Barriers;
 use crate::wording::{OutageFact, ServiceFact};
 
-/// The time for which a router may be silent while all regions answer.
-const ROUTER_PATIENCE: Duration = Duration::from_mins(5);
-/// Minimum time between two pages about a silent router.
-const ROUTER_PAGE_INTERVAL: Duration = Duration::from_mins(15);
-
 /// A run that stops, or that the decision gives up, has sent its own page by then, unless it is suspended.
 const TIME_FOR_RUN_TO_PAGE: Duration = Duration::from_secs(1);
-
-/// The key under which a standby that has clients is announced once.
-const SERVING_STANDBY: &str = "serving_standby";
 
 /// A state, with what its page is worded from.
 struct Case<'a> {
@@ -52,6 +42,7 @@ struct Case<'a> {
     state: AlertState,
     conflict: Option<(Conflict, RegionId)>,
     timing: Option<Timing>,
+    settling: Settling,
 }
 
 impl<'a> Case<'a> {
@@ -61,7 +52,8 @@ impl<'a> Case<'a> {
         let timing = run.and_then(|run| timing(cx, now, cx.runs.driver(&run.id)?));
         let conflict = reportable_conflict(inputs, now, assessment, work);
         let delay = timing.as_ref().map(|timing| timing.delay.clone());
-        Self { assessment, state: observe_alert_state(inputs, now, assessment, conflict, delay), conflict, timing }
+        let state = observe_alert_state(inputs, now, assessment, conflict, delay);
+        Self { assessment, state, conflict, timing, settling: observe_settling(inputs, now, assessment, conflict) }
     }
 
     fn first(&self) -> Direction<'a> {
@@ -81,9 +73,8 @@ impl<'a> Case<'a> {
         let (inputs, has_open_conflict) = (cx.inputs(), open_conflict(cx.inputs(), service).is_some());
         notified.follow(&self.state, has_open_conflict);
         // Just after a run the databases are unknown, and that ends no outage.
-        let is_unread =
-            || self.assessment.member[ACTIVE].database == Database::Unknown && awaits_any_result(inputs, now, service);
-        if self.state.damage.is_down || !is_unread() {
+        let is_unread = self.assessment.member[ACTIVE].database == Database::Unknown && self.settling.awaits_results;
+        if self.state.damage.is_down || !is_unread {
             notified.follow_downtime(&self.state, has_open_conflict, self.down_at(inputs, now));
         }
         notified
@@ -106,11 +97,11 @@ impl<'a> Case<'a> {
 
 pub(super) fn page_if_due(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, work: &RequiredWork) {
     let (service, member) = (assessment.service(), &assessment.member);
-    if work.action == Action::Stay && !is_being_set_right(cx.inputs(), assessment) {
+    if work.action == Action::Stay && !assessment.is_being_set_right(cx.inputs()) {
         resolve_conflict(&mut cx.decide_context(), now, assessment);
     }
     page_silent_router(&mut cx.decide_context(), now, assessment);
-    announce_serving_standby(&mut cx.decide_context(), now, assessment.direction(ACTIVE));
+    announce_serving_standby(&mut cx.decide_context(), now, assessment);
     let is_at_rest = work.action == Action::Stay
         && member.run.is_none()
         && open_incident(cx.inputs(), &assessment.directions).is_none();
@@ -143,9 +134,7 @@ fn apply_rule(cx: &mut RunContext<'_>, now: Now, case: &Case<'_>, notified: &mut
         // The end of the run has a page of its own.
         Action::EndRun(_) => state.settles_in(page_reason).max(TIME_FOR_RUN_TO_PAGE),
         // The parts of a region that returns answer one by one, and the commands change with each.
-        _ if page_reason == Some(PageReason::OtherCommand)
-            && has_source_just_returned(cx.inputs(), now, case.first().index) =>
-        {
+        _ if page_reason == Some(PageReason::OtherCommand) && case.settling.has_source_just_returned => {
             state.settles_in(page_reason).max(MIN_DURATION)
         }
         // The stop of a step has one too, which counts as having reported the state only after this evaluation.
@@ -229,13 +218,12 @@ fn has_settled(
         probe_traffic(cx, now, assessment);
     }
     let mut due = *notified.differs_since.get_or_insert(now.mono) + duration;
-    if let Some((Conflict::TwoWritable, region)) = case.conflict {
+    if let Some(at) = case.settling.second_primary_failed_at {
         // A primary that has only just returned has yet to show whether it serves.
-        let failed_at = evidence(cx.inputs(), now, assessment.direction(region)).target_failed_at;
-        due = failed_at.map_or(due, |at| due.max(at.min(due) + duration));
+        due = due.max(at.min(due) + duration);
     }
     // Just after a run, the other regions are unknown, and the page would offer only to stay.
-    let lacks_choices = case.conflict.is_some() && awaits_any_result(cx.inputs(), now, assessment.service());
+    let lacks_choices = case.conflict.is_some() && case.settling.awaits_results;
     let has_settled = has_come(cx, now, case.first(), due) && !lacks_choices;
     if has_settled {
         notified.differs_since = None;
@@ -393,39 +381,5 @@ pub(crate) fn note_other_pages(cx: &mut RunContext<'_>, now: Now) {
         let state = if has_advice { case.with_ways_out(cx.inputs(), now) } else { case.state };
         notified.note_page(&state, has_advice, now.mono);
         cx.decider.notified.insert(service.clone(), notified);
-    }
-}
-
-/// Pages if a router stays silent outside an outage and a move, which have pages of their own.
-///
-/// Nothing else would show that a record was set back to a region that is lost, while the active one looks healthy. So
-/// with such a region it pages at once. Otherwise a router may well be away for a few minutes.
-fn page_silent_router(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>) {
-    let (first, member) = (assessment.direction(ACTIVE), &assessment.member);
-    let Some(since) = evidence(cx.inputs(), now, first).router_silent_since else { return };
-    let has_paged =
-        cx.notifier.silent_router_paged_at.is_some_and(|at| at >= since || now.mono < at + ROUTER_PAGE_INTERVAL);
-    if has_paged || member.outage.is_some() || member.current_move().is_some() || member.is_in_window {
-        return;
-    }
-    let has_lost_region = member.others().any(|id| member[id].awaits_rejoin && !member[id].database.answers());
-    let due = if has_lost_region { since } else { since + ROUTER_PATIENCE };
-    if now.mono < due {
-        return wake_at(cx, first, due);
-    }
-    cx.notifier.silent_router_paged_at = Some(now.mono);
-    first.notify(cx, now, Importance::Page, ServiceFact::RouterIsSilent.of(first.service().as_str()));
-}
-
-fn announce_serving_standby(cx: &mut DecideContext<'_>, now: Now, first: Direction<'_>) {
-    let standby = evidence(cx.inputs(), now, first).serving_standby;
-    let announced = &mut cx.notifier.scenario_mut(first.index).reasons;
-    let Some(region) = standby else {
-        announced.remove(SERVING_STANDBY);
-        return;
-    };
-    if announced.insert(Cow::Borrowed(SERVING_STANDBY)) {
-        let fact = ServiceFact::StandbyServes { region: &region, active: &first.pair.from };
-        first.notify(cx, now, Importance::Info, fact.of(first.service().as_str()));
     }
 }

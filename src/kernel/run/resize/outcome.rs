@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::decide::regions::outcome::await_application;
 use crate::decide::regions::stored::Direction;
 use crate::decide::sizes::differences::{remove_difference, store_progress};
 use crate::decide::sizes::region::observe_region;
@@ -12,7 +13,6 @@ use crate::model::{
 };
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
-use crate::run::placement::outcome::await_application;
 use crate::wording::steps::StepFailure;
 use crate::wording::{Headline, ServiceFact};
 
@@ -54,7 +54,7 @@ pub(crate) fn record_resize(cx: &mut RunContext<'_>, now: Now, id: &RunId) {
                 && matches!(sizing.change, AdjustmentKind::Start | AdjustmentKind::Grow)
                 && let Some(direction) = Direction::at(cx.settings, index)
             {
-                await_application(cx, now, direction, Duration::ZERO);
+                await_application(&mut cx.decide_context(), now, direction, Duration::ZERO);
             }
         }
     }

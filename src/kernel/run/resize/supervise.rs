@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
-use crate::decide::guards::admit::Occasion;
+use crate::decide::guards::admit::{Occasion, admit_beside};
 use crate::decide::regions::all_active::{Share, bind_load};
 use crate::decide::sizes::differences::{remove_difference, store_progress};
 use crate::decide::sizes::region::{RegionState, observe_region};
@@ -18,7 +18,6 @@ use crate::plan::edit::remove_steps;
 use crate::plan::moves::effect;
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
-use crate::run::placement::reprotect::admit_beside;
 use crate::run::resize::outcome::has_disconnected;
 use crate::run::runs::Runs;
 use crate::run::start::{NewRun, start_plan};

@@ -10,7 +10,7 @@ use crate::decide::placement::observe::control::{can_adopt, unknown_epoch};
 use crate::decide::placement::observe::fault::next_try_at;
 use crate::decide::placement::observe::moved::found_elsewhere;
 use crate::decide::placement::observe::other_rejoin::awaits_rejoin_by_other;
-use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::servers::{Observed, has_source_just_returned};
 use crate::decide::placement::observe::worsening::{new_faults, unobserved_parts};
 use crate::decide::placement::offers::{Serving, WayToStay, objection_to_retry, offered_choices, way_to_stay};
 use crate::decide::placement::service_state::{
@@ -18,7 +18,7 @@ use crate::decide::placement::service_state::{
 };
 use crate::decide::placement::work::{RequiredWork, is_rejoin_way_out};
 use crate::decide::regions::stored::open_incident;
-use crate::model::{Hold, Now, PolicyDecision, Symptom, Truth};
+use crate::model::{Hold, MonoTime, Now, PolicyDecision, Symptom, Truth};
 
 /// Returns the conflict that people must hear of. There is none while the service is being adopted or set right.
 pub(crate) fn reportable_conflict(
@@ -32,16 +32,11 @@ pub(crate) fn reportable_conflict(
         Action::Adopt(_) | Action::AdoptEpochs => return None,
         _ => work.conflict?,
     };
-    (!is_being_set_right(inputs, assessment) && found_elsewhere(inputs, now, assessment).is_none()).then_some(conflict)
+    (!assessment.is_being_set_right(inputs) && found_elsewhere(inputs, now, assessment).is_none()).then_some(conflict)
 }
 
 pub(crate) fn is_adoptable(inputs: Inputs<'_>, assessment: &Assessment<'_>) -> bool {
     unknown_epoch(inputs.ledger, assessment.service()).is_none_or(|epoch| can_adopt(inputs, epoch))
-}
-
-/// True while a run makes the active region the primary again, so that the servers are expected to disagree.
-pub(crate) fn is_being_set_right(inputs: Inputs<'_>, assessment: &Assessment<'_>) -> bool {
-    inputs.ledger.active_run_of(assessment.service()).is_some_and(|run| run.is_reinstatement() && !run.is_parked())
 }
 
 /// Its ways out are read only if the service needs a person, because that takes time. [`ways_out`] has them otherwise.
@@ -95,6 +90,33 @@ pub(crate) fn observe_alert_state(
         ways_out: if hindrance.is_some() { ways_out(inputs, now, assessment, conflict) } else { Vec::new() },
         hindrance,
         delay,
+    }
+}
+
+/// The signs that a state is about to change, so that its page should wait.
+pub(crate) struct Settling {
+    /// True until the databases of all regions have been probed since the service's last run.
+    pub(crate) awaits_results: bool,
+    /// True if an active database answers again, and has not done so for long enough to count.
+    pub(crate) has_source_just_returned: bool,
+    /// The time of the last failed attempt on the second of two primaries.
+    pub(crate) second_primary_failed_at: Option<MonoTime>,
+}
+
+pub(crate) fn observe_settling(
+    inputs: Inputs<'_>,
+    now: Now,
+    assessment: &Assessment<'_>,
+    conflict: Option<(Conflict, RegionId)>,
+) -> Settling {
+    let observed = |direction| Observed::new(inputs, now, direction);
+    Settling {
+        awaits_results: assessment.directions.iter().any(|direction| observed(*direction).awaits_results()),
+        has_source_just_returned: has_source_just_returned(inputs, now, assessment.direction(ACTIVE).index),
+        second_primary_failed_at: match conflict {
+            Some((Conflict::TwoWritable, region)) => observed(assessment.direction(region)).target_failed_at(),
+            _ => None,
+        },
     }
 }
 

@@ -39,6 +39,7 @@ use self::member::observe_member;
 use self::servers::Observed;
 use self::writes::measure;
 use crate::decide::context::Inputs;
+use crate::decide::placement::action::Action;
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::decided::{DecidedUnit, UnitKey};
 use crate::decide::placement::decision::ServiceDecision;
@@ -103,6 +104,11 @@ impl<'a> Assessment<'a> {
     /// Returns the region that a direction leads to, if it leaves the active one.
     pub(crate) fn target_of(&self, direction: Direction<'_>) -> Option<RegionId> {
         self.member.others().find(|id| self.direction(*id).index == direction.index)
+    }
+
+    /// True while a run makes the active region the primary again, so that the servers are expected to disagree.
+    pub(crate) fn is_being_set_right(&self, inputs: Inputs<'_>) -> bool {
+        inputs.ledger.active_run_of(self.service()).is_some_and(|run| run.is_reinstatement() && !run.is_parked())
     }
 
     pub(crate) fn is_unit_moving_to(&self, region: RegionId) -> bool {
@@ -189,6 +195,24 @@ pub(crate) fn assess<'a>(
     };
     inputs.decider.decided.borrow_mut().insert(key, Arc::clone(&unit));
     Assessment::new(unit, directions)
+}
+
+/// Like [`assess`], but reads the rest of the unit only if a part of this member is out of place.
+pub(crate) fn assess_if_needed<'a>(
+    settings: &'a Settings,
+    inputs: Inputs<'_>,
+    now: Now,
+    directions: &[Direction<'a>],
+) -> Option<Assessment<'a>> {
+    let alone = assess_alone(inputs, now, directions.to_vec())?;
+    let is_at_rest = || {
+        let RequiredWork { action, standby_work, .. } = alone.required_work();
+        action == Action::Stay && standby_work.is_empty() && alone.member.outage.is_none()
+    };
+    if unit_key(inputs, directions[0]).is_none() || is_at_rest() {
+        return Some(alone);
+    }
+    assess(settings, inputs, now, alone.service())
 }
 
 /// Like [`assess`], as if the service of these active directions shared nothing.

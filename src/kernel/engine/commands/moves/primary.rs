@@ -12,9 +12,12 @@ use crate::decide::placement::observe::progress::arrived_member;
 use crate::decide::placement::observe::servers::missing_databases;
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::offers::is_stay_contested;
+use crate::decide::placement::prepare::reinstate::Reinstatement;
+use crate::decide::placement::prepare::unit_return::departing_members;
 use crate::decide::placement::service_state::{
     ACTIVE, Data, Database, MoveKind, MoveProgress, MoveStage, RegionId, Traffic,
 };
+use crate::decide::regions::enlist::{enlist_services, join_unit};
 use crate::decide::regions::stored::{Direction, active_directions, store_abandoned};
 use crate::engine::commands::access::two_person_rule::{
     EarlierApprovals, collect_approval, plan_change, with_smaller_loss,
@@ -27,16 +30,14 @@ use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{
     AbortCause, Arguments, EffectKind, HumanDuration, Now, ProbeName, Purpose, RegionName, RunId, ServiceName, Settings,
 };
+use crate::plan::edit::bind_plan;
 use crate::plan::parts::Process;
 use crate::plan::router_check::is_router_check;
 use crate::run::context::RunContext;
 use crate::run::drive::drive;
 use crate::run::placement::ending::dismiss;
 use crate::run::placement::kept_target::KeptTarget;
-use crate::run::placement::reinstate::Reinstatement;
-use crate::run::placement::take_part::join_unit;
-use crate::run::placement::unit_return::departing_members;
-use crate::run::start::{bind_plan, enlist_services};
+use crate::run::start::start_prepared;
 use crate::wording::commands::{DaemonRefusal, MoveAnswer, MoveRefusal};
 use crate::wording::views::RecordText;
 
@@ -103,9 +104,10 @@ pub(crate) fn reinstate(
         }
     }
     let purpose = Purpose::Reinstate { by, allow_data_loss: allowed_loss.map(HumanDuration::get) };
-    let run = run.start(cx, now, admitted, purpose);
+    let run = run.prepare(cx.runs.facts(), admitted, purpose);
+    let run = start_prepared(cx, now, run);
     let run = run.ok_or_else(|| Refusal::new(DaemonRefusal::JournalNotWritable))?;
-    enlist_services(cx, now, &members, &run);
+    enlist_services(&mut cx.decide_context(), now, &members, &run);
     let cost = cost_of(cx.inputs(), now, &assessment, ACTIVE);
     Ok(Answer::for_run(MoveAnswer::Stays { run: &run, service, region, cost: &cost }, &run))
 }
@@ -263,7 +265,7 @@ pub(crate) fn way_back_of_unit<'a>(
     if let Some(run) = cx.journal.ledger().active_run_of(first.service()).map(|run| run.id.clone()) {
         replace_run(cx, now, &run, by, &first.pair.from)?;
     }
-    join_unit(cx, now, direction);
+    join_unit(&mut cx.decide_context(), now, direction);
     Ok(direction.reversed(cx.settings, cx.inputs()))
 }
 

@@ -4,6 +4,7 @@ use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
 use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::observe::standby::{is_away, standby_fact, standby_state};
+use crate::decide::placement::prepare::standby::prepare_reprotect;
 use crate::decide::placement::service_state::Database;
 use crate::decide::regions::source::{DISCARD_PARAMETER, check_overwrite, check_source};
 use crate::decide::regions::stored::{Direction, store_pending};
@@ -17,11 +18,11 @@ use crate::journal::writer::require_recorded;
 use crate::model::response::service_roles::{Consent, PendingReason, PendingRegion};
 use crate::model::{AbortCause, Arguments, JournalEntry, Now, Plan, Requester, RunId};
 use crate::notify::context::Emitter;
+use crate::plan::edit::bind_plan;
 use crate::report::view::StandbyState;
 use crate::run::context::RunContext;
 use crate::run::drive::drive;
-use crate::run::placement::reprotect::start_reprotect;
-use crate::run::start::bind_plan;
+use crate::run::start::start_prepared;
 use crate::wording::commands::{DaemonRefusal, MoveAnswer, MoveRefusal, WrongHandler};
 
 /// Handles `failoverd reprotect`. One region starts now, and the others follow it.
@@ -72,7 +73,9 @@ pub(crate) fn reprotect(
         require_recorded(store_pending(&mut cx.decide_context(), now, *other, Some(pending)))?;
     }
     let pending = authorized(cx.inputs(), now, direction);
-    let run = start_reprotect(cx, now, admitted, direction, pending, plan, Requester::Operator { by });
+    let by = Requester::Operator { by };
+    let run = prepare_reprotect(&mut cx.decide_context(), now, admitted, direction, pending, plan, by);
+    let run = run.and_then(|run| start_prepared(cx, now, run));
     let run = run.ok_or_else(|| Refusal::new(DaemonRefusal::JournalNotWritable))?;
     let then: Vec<&str> = others.iter().map(|other| other.pair.to.as_str()).collect();
     Ok(Answer::for_run(

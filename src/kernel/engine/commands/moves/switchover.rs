@@ -2,6 +2,7 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::Occasion;
+use crate::decide::guards::switchover::{Switchover, check_switchover};
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::decide::regions::target::best_direction;
 use crate::engine::commands::access::two_person_rule::{ChangeRequest, collect_approval, plan_change};
@@ -11,7 +12,7 @@ use crate::event::permissions::Authorized;
 use crate::event::{Answer, OperatorCommand, Refusal};
 use crate::model::{Now, RegionName, Requester, ServiceName, Settings};
 use crate::run::context::RunContext;
-use crate::run::placement::switchover::{Switchover, check_switchover, request_switchovers, start_switchover};
+use crate::run::placement::switchover::{request_switchovers, start_switchover};
 use crate::wording::commands::{Change, DaemonRefusal, MoveAnswer, MoveRefusal};
 
 /// Handles `failoverd switchover`.

@@ -3,27 +3,29 @@
 
 use std::time::Duration;
 
+use crate::decide::context::DecideContext;
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
+use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::observe::fences::{fencing_move, is_held_by_restart};
 use crate::decide::placement::observe::parts::{is_start_pending, lacks_process};
-use crate::decide::placement::service_state::{Database, Traffic};
+use crate::decide::placement::operation::PreparedRun;
+use crate::decide::placement::prepare::sent_names::names_under_way;
+use crate::decide::placement::service_state::{ACTIVE, Database, Traffic};
 use crate::decide::regions::stored::{Direction, last_run_end, store_roles, wake_at};
 use crate::journal::state::run::RunLedger;
 use crate::model::AdjustmentKind::{Start, Stop};
+use crate::model::execution::action_facts::ActionFacts;
 use crate::model::{
-    Arguments, EffectKind, Now, Plan, PlanName, Purpose, RegionName, RunId, RunKind, ScenarioSettings, ServiceRoles,
-    Step, Work,
+    Arguments, EffectKind, Now, Plan, PlanName, Purpose, RegionName, RunKind, ScenarioSettings, ServiceRoles, Step,
+    Work,
 };
 use crate::plan::application::scales_beside_promotion;
-use crate::plan::edit::{move_before_promotions, remove_steps};
+use crate::plan::edit::{bind_plan, move_before_promotions, remove_steps};
 use crate::plan::moves::effect;
 use crate::plan::parts::Process;
-use crate::plan::router_check::insert_router_checks;
-use crate::run::context::RunContext;
-use crate::run::placement::sent_names::names_under_way;
-use crate::run::start::{NewRun, bind_plan, checks_of, start_plan};
+use crate::plan::router_check::{checks_of, insert_router_checks};
 use crate::wording::names::return_plan_name;
 
 /// The wait before the second attempt to lift a fence. It doubles with each further one.
@@ -106,20 +108,13 @@ impl Reinstatement {
         (!plan.steps.is_empty()).then_some(Self { plan: Plan { steps: plan.steps, ..run.plan }, ..run })
     }
 
-    pub(crate) fn start(
-        self,
-        cx: &mut RunContext<'_>,
-        now: Now,
-        admitted: Admitted,
-        purpose: Purpose,
-    ) -> Option<RunId> {
+    pub(crate) fn prepare(self, facts: &ActionFacts, admitted: Admitted, purpose: Purpose) -> PreparedRun {
         let Self { scenario, mut plan, cuts_off_clients, .. } = self;
         if cuts_off_clients {
-            let checks = checks_of(cx, &plan);
+            let checks = checks_of(facts, &plan);
             insert_router_checks(&mut plan, checks);
         }
-        let new = NewRun { scenario: &scenario, incident: None, purpose, plan, kind: RunKind::Ungraceful };
-        start_plan(cx, now, admitted, new)
+        PreparedRun { admitted, scenario, incident: None, purpose, plan, kind: RunKind::Ungraceful }
     }
 }
 
@@ -159,47 +154,54 @@ fn has_left_traffic(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> b
     }
 }
 
-/// Lifts this daemon's fence or hold from the active region. `directions` are the service's active directions.
-pub(super) fn lift_fence(cx: &mut RunContext<'_>, now: Now, directions: &[Direction<'_>]) {
-    let (Some(&first), inputs) = (directions.first(), cx.inputs()) else { return };
-    let fenced_by = fencing_move(inputs, now, directions);
+/// Prepares the run that lifts this daemon's fence or hold from the active region.
+pub(super) fn lift_fence(
+    cx: &mut DecideContext<'_>,
+    now: Now,
+    facts: &ActionFacts,
+    assessment: &Assessment<'_>,
+) -> Option<PreparedRun> {
+    let (first, inputs) = (assessment.direction(ACTIVE), cx.inputs());
+    let fenced_by = fencing_move(inputs, now, &assessment.directions);
     let is_hold = fenced_by.is_none() && is_held_by_restart(inputs, now, first);
     let occasion = if is_hold { Occasion::EndHold } else { Occasion::LiftFence };
-    let Ok(admitted) = admit(inputs, now, Request::new(occasion, first.scenario)) else { return };
+    let admitted = admit(inputs, now, Request::new(occasion, first.scenario)).ok()?;
     if is_lifted_by_other(inputs, now, first) {
-        return;
+        return None;
     }
     let roles = first.roles(inputs.ledger);
     if roles.lifts > 0 {
         let last_try = last_run_end(inputs, now, first.service()).unwrap_or_default();
         let due = last_try + FIRST_BACKOFF * (1 << (roles.lifts - 1));
         if now.mono < due {
-            return wake_at(&mut cx.decide_context(), first, due);
+            wake_at(cx, first, due);
+            return None;
         }
     }
     let run = match fenced_by {
         Some((given_up, _)) => Reinstatement::back_from(inputs, now, given_up),
         None => Reinstatement::only(EffectKind::Promote, inputs, now, first),
-    };
+    }?;
     let roles = ServiceRoles { lifts: roles.lifts + 1, ..roles };
-    if let Some(run) = run
-        && store_roles(&mut cx.decide_context(), now, first.service(), roles)
-    {
-        run.start(cx, now, admitted, Purpose::LiftFence);
-    }
+    store_roles(cx, now, first.service(), roles).then(|| run.prepare(facts, admitted, Purpose::LiftFence))
 }
 
-/// Sends the clients back to the region that this active direction leaves.
-pub(super) fn restore_traffic(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>) {
-    let inputs = cx.inputs();
-    let Ok(admitted) = admit(inputs, now, Request::new(Occasion::RestoreTraffic, direction.scenario)) else { return };
+/// Prepares the run that sends the clients back to the active region.
+pub(super) fn restore_traffic(
+    inputs: Inputs<'_>,
+    now: Now,
+    facts: &ActionFacts,
+    assessment: &Assessment<'_>,
+) -> Option<PreparedRun> {
+    let direction = assessment.direction(ACTIVE);
+    let admitted = admit(inputs, now, Request::new(Occasion::RestoreTraffic, direction.scenario)).ok()?;
     let is_restore = |run: &RunLedger| run.purpose == Purpose::RestoreTraffic && run.service == *direction.service();
     let recent = inputs.ledger.runs.newest(None).take_while(|run| now.wall.since(run.started) < RESTORE_WINDOW);
-    if recent.filter(|run| is_restore(run)).count() < MAX_RESTORES
-        && let Some(run) = Reinstatement::only(EffectKind::Route, inputs, now, direction)
-    {
-        run.start(cx, now, admitted, Purpose::RestoreTraffic);
+    if recent.filter(|run| is_restore(run)).count() >= MAX_RESTORES {
+        return None;
     }
+    let run = Reinstatement::only(EffectKind::Route, inputs, now, direction)?;
+    Some(run.prepare(facts, admitted, Purpose::RestoreTraffic))
 }
 
 /// True if another service of the same database has begun to lift the fence, or may have done so since it was read.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::decide::context::DecideContext;
 use crate::decide::maintenance::blocking_window;
+use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::parts::{start_of, stopped_processes, stray_process};
 use crate::decide::placement::service_state::{ACTIVE, Answer, Application, OutageStage, RegionId, ServiceState};
 use crate::decide::policy::effective_mode;
@@ -21,7 +22,7 @@ const STOP_WINDOW: Duration = Duration::from_hours(1);
 const DOUBLED: &str = "doubled_process";
 
 /// Starts what is stopped in the active region. `directions` are the service's active directions.
-pub(super) fn start_processes(cx: &mut DecideContext<'_>, now: Now, directions: &[Direction<'_>]) {
+pub(crate) fn start_processes(cx: &mut DecideContext<'_>, now: Now, directions: &[Direction<'_>]) {
     let Some(&first) = directions.first().filter(|first| blocking_window(cx.inputs(), first.scenario).is_none()) else {
         return;
     };
@@ -43,13 +44,9 @@ fn is_start_blocked(member: &ServiceState, standby: RegionId) -> bool {
         && member[standby].application != Application::Up
 }
 
-/// Stops or reports a process that belongs in the active region, and runs in the `standby`, the direction's `to`.
-pub(super) fn stop_stray_process(
-    cx: &mut DecideContext<'_>,
-    now: Now,
-    direction: Direction<'_>,
-    (member, standby): (&ServiceState, RegionId),
-) {
+/// Stops or reports a process that belongs in the active region, and runs in the `standby`.
+pub(crate) fn stop_stray_process(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, standby: RegionId) {
+    let (member, direction) = (&assessment.member, assessment.direction(standby));
     let (inputs, service, region) = (cx.inputs(), direction.service(), &direction.pair.to);
     let doubled = stray_process(inputs, now, direction, Truth::True);
     let is_misplaced =

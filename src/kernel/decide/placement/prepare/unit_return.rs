@@ -1,14 +1,16 @@
 //! Takes the other members of a unit back, when an operator has chosen its active region for one of them.
 
+use crate::decide::context::DecideContext;
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Occasion, Request, admit};
 use crate::decide::placement::observe::Assessment;
+use crate::decide::placement::operation::PreparedRun;
+use crate::decide::placement::prepare::reinstate::{Reinstatement, has_stopped_workloads};
 use crate::decide::placement::service_state::{Traffic, Writes};
 use crate::decide::regions::stored::{Direction, store_roles};
+use crate::model::execution::action_facts::ActionFacts;
 use crate::model::response::service_roles::SharedMove;
 use crate::model::{HumanDuration, Now, ServiceRoles, Settings};
-use crate::run::context::RunContext;
-use crate::run::placement::reinstate::{Reinstatement, has_stopped_workloads};
 
 /// Returns the same direction of the other members that have begun to leave along this one.
 pub(crate) fn departing_members<'a>(
@@ -42,21 +44,21 @@ pub(crate) fn departing_members<'a>(
     direction.moving_along(settings, inputs).into_iter().filter(has_departed).collect()
 }
 
-/// Starts the service's own part of the return from the direction's `to`, if it has been enlisted for one.
-pub(super) fn take_part_in_return(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>) {
+/// Prepares the service's own part of the return from the direction's `to`, if it has been enlisted for one.
+pub(crate) fn prepare_part_of_return(
+    cx: &mut DecideContext<'_>,
+    now: Now,
+    facts: &ActionFacts,
+    direction: Direction<'_>,
+) -> Option<PreparedRun> {
     let (inputs, service) = (cx.inputs(), direction.service());
-    let Some(lead) = direction.awaited_return(inputs).filter(|_| inputs.ledger.active_run_of(service).is_none()) else {
-        return;
-    };
-    let (id, purpose) = (lead.id.clone(), lead.purpose.clone());
+    let lead = direction.awaited_return(inputs).filter(|_| inputs.ledger.active_run_of(service).is_none())?;
     let admitted = admit(inputs, now, Request::new(Occasion::Reinstate, direction.scenario)).ok();
     let own = admitted.zip(Reinstatement::back_from(inputs, now, direction));
+    let own = own.map(|(admitted, run)| run.prepare(facts, admitted, lead.purpose.clone()));
     // An order that cannot be carried out now is not kept for another situation.
-    let shared_move = own.is_some().then(|| SharedMove { lead: id, run: Some(inputs.ledger.next_run(now.wall)) });
+    let shared_move =
+        own.is_some().then(|| SharedMove { lead: lead.id.clone(), run: Some(inputs.ledger.next_run(now.wall)) });
     let roles = ServiceRoles { shared_move, ..direction.roles(inputs.ledger) };
-    if store_roles(&mut cx.decide_context(), now, service, roles)
-        && let Some((admitted, run)) = own
-    {
-        run.start(cx, now, admitted, purpose);
-    }
+    if store_roles(cx, now, service, roles) { own } else { None }
 }

@@ -1,31 +1,30 @@
-//! Fences a region that has returned, and makes it a standby again.
+//! Prepares the runs that fence a region which has returned, and make it a standby again.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::decide::context::DecideContext;
 use crate::decide::context::Inputs;
-use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
+use crate::decide::guards::admit::{Admitted, Occasion, Request, admit, admit_beside};
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::observe::standby::{RESUME_TIMEOUT, has_returned, is_reachable, may_reprotect};
-use crate::decide::placement::service_state::{ACTIVE, Database, MoveStage, Traffic};
-use crate::decide::placement::work::StandbyWork;
+use crate::decide::placement::operation::{Manner, Operation, PreparedRun};
+use crate::decide::placement::service_state::{ACTIVE, Database, MoveStage, RegionId, Traffic};
+use crate::decide::placement::work::{RequiredWork, StandbyWork};
 use crate::decide::policy::plan_duration;
 use crate::decide::regions::source::{check_source, check_source_database};
 use crate::decide::regions::stored::{Direction, last_run_end, store_pending, wake_at};
 use crate::decide::regions::target::time_for_rejoin;
 use crate::journal::writer::nothing_depends_on;
+use crate::model::execution::action_facts::ActionFacts;
 use crate::model::response::service_roles::{PendingReason, PendingRegion};
 use crate::model::{
-    AbortCause, Arguments, EffectKind, MonoTime, Now, Plan, Purpose, Requester, RunId, RunKind, ScenarioSettings, Truth,
+    AbortCause, Arguments, EffectKind, MonoTime, Now, Plan, Purpose, Repeat, Requester, RunId, RunKind,
+    ScenarioSettings, Step, StepName, Truth,
 };
-use crate::model::{Repeat, Step, StepName};
-use crate::plan::edit::remove_steps;
-use crate::plan::router_check::insert_router_checks;
-use crate::run::abandon::abandon;
-use crate::run::context::RunContext;
-use crate::run::parameters::ActionFacts;
-use crate::run::start::{NewRun, bind_plan, checks_of, start_plan};
+use crate::plan::edit::{bind_plan, remove_steps};
+use crate::plan::router_check::{checks_of, insert_router_checks};
 use crate::wording::endings::AbortReason;
 
 /// Maximum number of fences after one return.
@@ -33,58 +32,92 @@ const MAX_FENCES: u32 = 10;
 /// The wait before the second fence or reprotect. It doubles with each further one.
 const FIRST_BACKOFF: Duration = Duration::from_secs(5);
 
-/// Carries out [`StandbyWork::Fence`] or [`StandbyWork::Rejoin`] for the direction's `to`: it starts the fence or the reprotect
-/// that is due.
-pub(crate) fn restore_standby(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, next: StandbyWork) {
-    let pending = direction.pending(cx.journal.ledger()).cloned().unwrap_or_default();
+/// Returns the work on other regions that has its turn.
+///
+/// Regions rejoin one at a time, the most useful first. After a move, which probe reports first is chance, so a region that
+/// has yet to report keeps its turn.
+pub(crate) fn standby_work_in_turn(
+    inputs: Inputs<'_>,
+    now: Now,
+    assessment: &Assessment<'_>,
+    work: &RequiredWork,
+) -> Vec<(RegionId, StandbyWork)> {
+    let (mut in_turn, mut is_turn_reserved) = (Vec::new(), false);
+    for &(region, next) in &work.standby_work {
+        let is_rejoin = next == StandbyWork::Rejoin;
+        if !(is_rejoin && is_turn_reserved) {
+            in_turn.push((region, next));
+            is_turn_reserved |= is_rejoin && evidence(inputs, now, assessment.direction(region)).awaits_results;
+        }
+    }
+    in_turn
+}
+
+/// Prepares the fence or the reprotect that is due in a region, or the end of the run that is in its way.
+pub(crate) fn prepare_standby_work(
+    cx: &mut DecideContext<'_>,
+    now: Now,
+    facts: &ActionFacts,
+    assessment: &Assessment<'_>,
+    (region, next): (RegionId, StandbyWork),
+) -> Option<Operation> {
+    let (inputs, direction) = (cx.inputs(), assessment.direction(region));
+    let pending = direction.pending(inputs.ledger).cloned().unwrap_or_default();
     // The other services of a shared database wait until it follows. Their runs are for their compute and their steps.
-    let is_keeper = direction.is_keeper(cx.inputs());
-    if !is_keeper && (next == StandbyWork::Fence || !evidence(cx.inputs(), now, direction).target_follows) {
-        return;
+    let is_left_to_keeper = !direction.is_keeper(inputs)
+        && (next == StandbyWork::Fence || !evidence(inputs, now, direction).target_follows);
+    if is_left_to_keeper || inputs.ledger.active_run_of(&direction.fence_lane()).is_some() {
+        return None;
     }
-    if cx.journal.ledger().active_run_of(&direction.fence_lane()).is_some() {
-        return;
+    if let Some(run) = overtaken_reprotect(inputs, direction) {
+        return Some(give_way(run, &AbortReason::EpochRaised));
     }
-    if let Some(run) = overtaken_reprotect(cx.inputs(), direction) {
-        let reason = AbortReason::EpochRaised.to_string();
-        return nothing_depends_on(abandon(cx, now, &run, AbortCause::GaveWay { reason }));
-    }
-    let fence_at = fence_due(cx.inputs(), now, direction, &pending, next);
-    let reprotect_at = reprotect_due(cx.inputs(), now, direction, &pending);
+    let fence_at = fence_due(inputs, now, direction, &pending, next);
+    let reprotect_at = reprotect_due(inputs, now, direction, &pending);
     // A fence that the probe cannot see must not keep the reprotect from starting.
     let is_repeated_fence = fence_at.is_some_and(|at| at > MonoTime::ZERO);
     let is_due = |at: Option<MonoTime>| at.is_some_and(|at| at <= now.mono);
     if is_due(fence_at) && !(is_repeated_fence && is_due(reprotect_at)) {
-        match direction.active_run(cx.journal.ledger()) {
+        match direction.active_run(inputs.ledger) {
             // The fence would wait for the reprotect's step on the same server, so the reprotect starts over.
             Some(run) if run.abort.is_none() => {
-                let reason = AbortReason::RestartedWritable { region: &direction.pair.to }.to_string();
-                nothing_depends_on(abandon(cx, now, &run.id.clone(), AbortCause::GaveWay { reason }));
+                Some(give_way(run.id.clone(), &AbortReason::RestartedWritable { region: &direction.pair.to }))
             }
-            Some(_) => {}
-            None => start_fence(cx, now, direction, pending),
+            Some(_) => None,
+            None => fence_returned(cx, now, direction, pending).map(Operation::from),
         }
     } else if is_due(reprotect_at) {
-        if let Some(run) = stuck_reprotect(cx.inputs(), now, direction, &pending) {
-            let reason = AbortReason::OtherStandbyFirst { region: &direction.pair.to }.to_string();
-            nothing_depends_on(abandon(cx, now, &run, AbortCause::GaveWay { reason }));
-        } else if let Some(mut plan) = bind_plan(cx.settings, direction.pair.reprotect.as_ref(), &Arguments::new())
-            && let Ok(admitted) =
-                admit(cx.inputs(), now, Request::new(Occasion::AutomaticReprotect, direction.scenario))
-        {
-            if !is_keeper {
-                remove_database_steps(&mut plan, &cx.runs.facts);
-            }
-            if plan.steps.is_empty() {
-                let pending = PendingRegion { needs_run: false, ..pending };
-                nothing_depends_on(store_pending(&mut cx.decide_context(), now, direction, Some(pending)));
-            } else {
-                start_reprotect(cx, now, admitted, direction, pending, plan, Requester::Daemon);
-            }
+        match stuck_reprotect(inputs, now, direction, &pending) {
+            Some(run) => Some(give_way(run, &AbortReason::OtherStandbyFirst { region: &direction.pair.to })),
+            None => automatic_reprotect(cx, now, facts, direction, pending).map(Operation::from),
         }
-    } else if let Some(at) = fence_at.into_iter().chain(reprotect_at).min() {
-        wake_at(&mut cx.decide_context(), direction, at);
+    } else {
+        wake_at(cx, direction, fence_at.into_iter().chain(reprotect_at).min()?);
+        None
     }
+}
+
+fn give_way(run: RunId, reason: &AbortReason<'_>) -> Operation {
+    Operation::End { run, cause: AbortCause::GaveWay { reason: reason.to_string() }, manner: Manner::WhereItStands }
+}
+
+fn automatic_reprotect(
+    cx: &mut DecideContext<'_>,
+    now: Now,
+    facts: &ActionFacts,
+    direction: Direction<'_>,
+    pending: PendingRegion,
+) -> Option<PreparedRun> {
+    let mut plan = bind_plan(cx.settings, direction.pair.reprotect.as_ref(), &Arguments::new())?;
+    let admitted = admit(cx.inputs(), now, Request::new(Occasion::AutomaticReprotect, direction.scenario)).ok()?;
+    if !direction.is_keeper(cx.inputs()) {
+        remove_database_steps(&mut plan, facts);
+    }
+    if plan.steps.is_empty() {
+        nothing_depends_on(store_pending(cx, now, direction, Some(PendingRegion { needs_run: false, ..pending })));
+        return None;
+    }
+    prepare_reprotect(cx, now, admitted, direction, pending, plan, Requester::Daemon)
 }
 
 /// Removes the fences of a reprotect, and the steps that then rejoin the fenced servers. An optional database is the
@@ -106,17 +139,6 @@ fn remove_database_steps(plan: &mut Plan, facts: &ActionFacts) {
     });
     let rejoins: BTreeSet<StepName> = rejoins.map(|(step, _)| step.name.clone()).collect();
     remove_steps(plan, |step| fences.contains(&step.name) || rejoins.contains(&step.name));
-}
-
-/// Admits a fence or a resize, which may run beside the service's own run.
-pub(crate) fn admit_beside(
-    inputs: Inputs<'_>,
-    now: Now,
-    occasion: Occasion,
-    scenario: &ScenarioSettings,
-) -> Option<Admitted> {
-    let beside = if inputs.status.serial_runs_only() { None } else { inputs.ledger.active_run_of(&scenario.service) };
-    admit(inputs, now, Request { despite: beside.map(|run| &run.id), ..Request::new(occasion, scenario) }).ok()
 }
 
 fn backoff(count: u32) -> Duration {
@@ -216,69 +238,81 @@ fn overtaken_reprotect(inputs: Inputs<'_>, direction: Direction<'_>) -> Option<R
     inputs.ledger.has_granted(refused_for).then(|| run.id.clone())
 }
 
-fn start_fence(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, pending: PendingRegion) {
+fn fence_returned(
+    cx: &mut DecideContext<'_>,
+    now: Now,
+    direction: Direction<'_>,
+    pending: PendingRegion,
+) -> Option<PreparedRun> {
     // A standby that took writes follows again once it is fenced, but is no true copy.
     let pending = PendingRegion { needs_run: true, fences: pending.fences + 1, ..pending };
-    if store_pending(&mut cx.decide_context(), now, direction, Some(pending)) {
-        run_fence(cx, now, direction, direction, Vec::new());
+    if !store_pending(cx, now, direction, Some(pending)) {
+        return None;
     }
+    fence_run(cx.inputs(), now, direction, direction, Vec::new())
 }
 
-/// Fences the active region while the move away from it goes on.
-pub(super) fn fence_old_side(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>) {
-    let Some(current) = assessment.member.current_move() else { return };
+/// Prepares the fence of the active region while the move away from it goes on.
+pub(super) fn fence_old_side(
+    inputs: Inputs<'_>,
+    now: Now,
+    facts: &ActionFacts,
+    assessment: &Assessment<'_>,
+) -> Option<PreparedRun> {
+    let (current, ledger) = (assessment.member.current_move()?, inputs.ledger);
     let direction = assessment.direction(current.to);
-    let (inputs, ledger) = (cx.inputs(), cx.journal.ledger());
-    let Some((back, run)) = direction.reversed(cx.settings, inputs).zip(direction.active_move(ledger)) else { return };
+    let (back, run) = (direction.reversed(inputs.settings, inputs)?, direction.active_move(ledger)?);
     // The run with the common steps looks after the databases that it shares.
     if ledger.lead_of(run).is_some_and(|lead| inputs.decider.units().covers(&lead.service, &run.service)) {
-        return;
+        return None;
     }
     let own_fence = run.steps_with(EffectKind::Fence).filter_map(|step| run.steps[step].changed).max();
     let started = now.mono_of(run.started);
     let last_try = last_run_end(inputs, now, &back.fence_lane()).filter(|at| *at >= started);
     let changed_at = own_fence.map(|at| now.mono_of(at)).max(last_try);
-    let is_seen_since = evidence(inputs, now, direction).has_source_reported_after(changed_at);
+    let is_needed =
+        current.has_unfinished_fence || evidence(inputs, now, direction).has_source_reported_after(changed_at);
     // The wait grows with the run, so that a fence that keeps failing does not fill the journal.
     let is_due = last_try.is_none_or(|at| now.mono >= at + (at.since(started) / 2).max(FIRST_BACKOFF));
-    if (is_seen_since || current.has_unfinished_fence) && is_due && ledger.active_run_of(&back.fence_lane()).is_none() {
-        let may_have_clients = assessment.member[ACTIVE].traffic != Traffic::Elsewhere;
-        let needs_proof = may_have_clients && current.stage != MoveStage::Routed;
-        let checks = if needs_proof { checks_of(cx, &run.plan) } else { Vec::new() };
-        run_fence(cx, now, direction, back, checks);
+    if !is_needed || !is_due || ledger.active_run_of(&back.fence_lane()).is_some() {
+        return None;
     }
+    let may_have_clients = assessment.member[ACTIVE].traffic != Traffic::Elsewhere;
+    let needs_proof = may_have_clients && current.stage != MoveStage::Routed;
+    let checks = if needs_proof { checks_of(facts, &run.plan) } else { Vec::new() };
+    fence_run(inputs, now, direction, back, checks)
 }
 
-/// Starts the fence plan of `direction` in its own lane. `active` is the service's active direction between the same
+/// Prepares the fence plan of `direction` in its own lane. `active` is the service's active direction between the same
 /// regions.
-fn run_fence(cx: &mut RunContext<'_>, now: Now, active: Direction<'_>, direction: Direction<'_>, checks: Vec<Step>) {
-    let Some(admitted) = admit_beside(cx.inputs(), now, Occasion::Fence, active.scenario) else { return };
-    let plan = bind_plan(cx.settings, direction.pair.fence.as_ref(), &Arguments::new());
-    let (Some(mut plan), Some(pair)) = (plan, direction.scenario.replication.first()) else { return };
+fn fence_run(
+    inputs: Inputs<'_>,
+    now: Now,
+    active: Direction<'_>,
+    direction: Direction<'_>,
+    checks: Vec<Step>,
+) -> Option<PreparedRun> {
+    let admitted = admit_beside(inputs, now, Occasion::Fence, active.scenario)?;
+    let mut plan = bind_plan(inputs.settings, direction.pair.fence.as_ref(), &Arguments::new())?;
     insert_router_checks(&mut plan, checks);
-    let scenario = &ScenarioSettings { service: direction.fence_lane(), ..direction.scenario.clone() };
-    let purpose = Purpose::TwoPrimaries { old: pair.standby.clone() };
-    start_plan(cx, now, admitted, NewRun { scenario, incident: None, purpose, plan, kind: RunKind::Graceful });
+    let scenario = ScenarioSettings { service: direction.fence_lane(), ..direction.scenario.clone() };
+    let purpose = Purpose::TwoPrimaries { old: direction.scenario.replication.first()?.standby.clone() };
+    Some(PreparedRun { admitted, scenario, incident: None, purpose, plan, kind: RunKind::Graceful })
 }
 
-/// Counts the attempt and starts the reprotect plan.
-pub(crate) fn start_reprotect(
-    cx: &mut RunContext<'_>,
+/// Counts the attempt, and returns the reprotect. Returns `None` if the journal cannot be written.
+pub(crate) fn prepare_reprotect(
+    cx: &mut DecideContext<'_>,
     now: Now,
     admitted: Admitted,
     direction: Direction<'_>,
     pending: PendingRegion,
     plan: Plan,
     by: Requester,
-) -> Option<RunId> {
+) -> Option<PreparedRun> {
     // A run that is cut short leaves the rest of its plan to the next one.
     let pending = PendingRegion { attempts: pending.attempts + 1, needs_run: true, ..pending };
-    store_pending(&mut cx.decide_context(), now, direction, Some(pending)).then_some(())?;
-    let purpose = Purpose::Reprotect { by };
-    start_plan(
-        cx,
-        now,
-        admitted,
-        NewRun { scenario: direction.scenario, incident: None, purpose, plan, kind: RunKind::Graceful },
-    )
+    let (scenario, purpose) = (direction.scenario.clone(), Purpose::Reprotect { by });
+    let run = PreparedRun { admitted, scenario, incident: None, purpose, plan, kind: RunKind::Graceful };
+    store_pending(cx, now, direction, Some(pending)).then_some(run)
 }

@@ -1,0 +1,101 @@
+//! Records that a service goes along with the move of another, or has arrived with it.
+
+use crate::decide::context::{DecideContext, Inputs};
+use crate::decide::placement::observe::evidence::evidence;
+use crate::decide::placement::observe::progress::arrived_member;
+use crate::decide::policy::effective_mode;
+use crate::decide::regions::stored::{Direction, roles_after_move, store_roles};
+use crate::decide::sizes::differences::compare_after_move;
+use crate::journal::state::run::RunLedger;
+use crate::model::response::service_roles::{Consent, SharedMove};
+use crate::model::sabotage::{Harm, is_caused};
+use crate::model::{AbortCause, Importance, Mode, Now, RunId};
+use crate::plan::moves::moves;
+use crate::wording::ServiceFact;
+
+/// Records for these other services of the unit that they must accompany this run.
+pub(crate) fn enlist_services(cx: &mut DecideContext<'_>, now: Now, others: &[Direction<'_>], lead: &RunId) {
+    if moves(&cx.journal.run(lead).plan).next().is_none() {
+        return;
+    }
+    for other in others {
+        other.update_roles(cx, now, |roles| {
+            roles.shared_move = Some(SharedMove { lead: lead.clone(), run: None });
+            roles.request = None;
+        });
+    }
+}
+
+/// Lets a service take part again in the move of its unit along this direction, if an operator has aborted only its own run.
+///
+/// Call this when a person has since ordered or approved that move. It cannot start by itself while the rest of the unit
+/// moves, so the service would be left with its names and processes in a region that has lost the databases.
+pub(crate) fn enlist_again(cx: &mut DecideContext<'_>, now: Now, direction: Direction<'_>) {
+    let ledger = cx.journal.ledger();
+    let Some(shared) = ledger.roles.get(direction.service()).and_then(|roles| roles.shared_move.as_ref()) else {
+        return;
+    };
+    let was_aborted = shared.run.as_ref().and_then(|own| ledger.runs.get(own)).is_some_and(|own| {
+        own.scenario == direction.scenario.name
+            && own.ended.is_some()
+            && matches!(own.abort_cause(), Some(AbortCause::Operator { .. }))
+    });
+    let lead = ledger.runs.get(&shared.lead).filter(|lead| lead.ended.is_none() && lead.abort.is_none());
+    if was_aborted && let Some(lead) = lead.map(|lead| lead.id.clone()) {
+        enlist_services(cx, now, &[direction], &lead);
+    }
+}
+
+/// Records the direction's `to` as the active region, if the unit has moved there. The service's other parts are then
+/// set right like any that are out of place.
+pub(crate) fn join_unit(cx: &mut DecideContext<'_>, now: Now, direction: Direction<'_>) {
+    let (inputs, service) = (cx.inputs(), direction.service());
+    let Some(unit) = arrived_member(inputs, now, direction).filter(|_| inputs.ledger.active_run_of(service).is_none())
+    else {
+        return;
+    };
+    let mut roles = roles_after_move(inputs, now, direction, None, &[]);
+    roles.moved_by.clone_from(&unit.moved_by);
+    // The other member's progress says nothing about a database that only this one uses. That has yet to be fenced.
+    let lead = unit.moved_by.as_ref().and_then(|run| inputs.ledger.runs.get(run));
+    if lead.is_none_or(|lead| inputs.decider.units().covers(&lead.service, service)) {
+        for (region, pending) in &mut roles.pending {
+            *pending = unit.pending.get(region).cloned().unwrap_or_default();
+        }
+    } else if let Some(pending) = roles.pending.get_mut(&direction.pair.from)
+        && lead.is_some_and(RunLedger::is_switchover)
+    {
+        // Whoever has asked for the switchover has asked for the rejoin, and the way back needs it.
+        pending.consent = Consent::Given;
+    }
+    compare_after_move(cx, now, direction, direction.pair.switchover.as_ref());
+    if store_roles(cx, now, service, roles) {
+        let subject = ServiceFact::RunsWithUnit { region: &direction.pair.to }.of(service.as_str());
+        direction.notify(cx, now, Importance::Info, subject);
+    }
+}
+
+/// Ties a service in mode `auto` to the run that has moved its database under another address, such as a second secret
+/// file. Only the servers show that the two share it. Call this once the service's own probes have seen the move.
+pub(crate) fn enlist_by_identity(cx: &mut DecideContext<'_>, now: Now, direction: Direction<'_>) {
+    let inputs = cx.inputs();
+    let is_auto = effective_mode(inputs.settings, inputs.ledger, direction.scenario) == Mode::Auto;
+    let known = inputs.ledger.roles.get(direction.service()).and_then(|roles| roles.shared_move.as_ref());
+    if is_auto
+        && !is_caused(Harm::SharedDatabaseIgnored)
+        && let Some(lead) = promoting_run(inputs, now, direction)
+        && known.is_none_or(|known| known.lead != lead)
+    {
+        direction.update_roles(cx, now, |roles| roles.shared_move = Some(SharedMove { lead, run: None }));
+    }
+}
+
+/// Returns the run of another service whose epoch the promoted databases hold.
+fn promoting_run(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<RunId> {
+    let epoch = evidence(inputs, now, direction).target_epoch?;
+    let last_moves = inputs.ledger.roles.values().filter_map(|roles| inputs.ledger.runs.get(roles.moved_by.as_ref()?));
+    let run = inputs.ledger.active_runs().chain(last_moves).find(|run| run.epoch == epoch)?;
+    let is_unknown_sharing =
+        run.service != *direction.service() && !inputs.decider.units().is_same_group(&run.service, direction.service());
+    (is_unknown_sharing && run.may_have_promoted()).then(|| run.id.clone())
+}
