@@ -31,19 +31,20 @@ pub(crate) fn enlist_services(cx: &mut DecideContext<'_>, now: Now, others: &[Di
 /// Call this when a person has since ordered or approved that move. It cannot start by itself while the rest of the unit
 /// moves, so the service would be left with its names and processes in a region that has lost the databases.
 pub(crate) fn enlist_again(cx: &mut DecideContext<'_>, now: Now, direction: Direction<'_>) {
-    let ledger = cx.journal.ledger();
-    let Some(shared) = ledger.roles.get(direction.service()).and_then(|roles| roles.shared_move.as_ref()) else {
-        return;
-    };
-    let was_aborted = shared.run.as_ref().and_then(|own| ledger.runs.get(own)).is_some_and(|own| {
-        own.scenario == direction.scenario.name
-            && own.ended.is_some()
-            && matches!(own.abort_cause(), Some(AbortCause::Operator { .. }))
-    });
-    let lead = ledger.runs.get(&shared.lead).filter(|lead| lead.ended.is_none() && lead.abort.is_none());
-    if was_aborted && let Some(lead) = lead.map(|lead| lead.id.clone()) {
+    if let Some(lead) = move_left_by_abort(cx.inputs(), direction) {
         enlist_services(cx, now, &[direction], &lead);
     }
+}
+
+/// Returns the unit's move along this direction, if it goes on after an operator has aborted this service's own run.
+pub(crate) fn move_left_by_abort(inputs: Inputs<'_>, direction: Direction<'_>) -> Option<RunId> {
+    let ledger = inputs.ledger;
+    let shared = ledger.roles.get(direction.service())?.shared_move.as_ref()?;
+    let (own, lead) = (ledger.runs.get(shared.run.as_ref()?)?, ledger.runs.get(&shared.lead)?);
+    let was_aborted = own.scenario == direction.scenario.name
+        && own.ended.is_some()
+        && matches!(own.abort_cause(), Some(AbortCause::Operator { .. }));
+    (was_aborted && lead.ended.is_none() && lead.abort.is_none()).then(|| lead.id.clone())
 }
 
 /// Records the direction's `to` as the active region, if the unit has moved there. The service's other parts are then

@@ -3,7 +3,6 @@
 use crate::decide::guards::admit::{NotAdmitted, Occasion, Request, admit};
 use crate::decide::guards::target::StandbyApplication;
 use crate::decide::one_way::failback::{MoveKind, scenario_moved_by};
-use crate::decide::regions::enlist::enlist_again;
 use crate::decide::regions::parts::{leave_out, without};
 use crate::decide::regions::stored::Direction;
 use crate::decide::regions::target::take_over_incident;
@@ -17,7 +16,7 @@ use crate::engine::commands::moves::lookup::{
     FailoverTarget, needs_recovery, refuse_last_fence, refuse_reprotect_plan, require_active, require_failover_target,
 };
 use crate::engine::commands::moves::primary::{
-    Order, check_order, leading_direction, make_way, reinstate, way_back_of_unit,
+    Order, check_order, leading_direction, make_way, reinstate, repeat_order, way_back_of_unit,
 };
 use crate::engine::commands::repeated_signal::refuse_repeated_signal;
 use crate::event::permissions::Authorized;
@@ -34,7 +33,7 @@ use crate::run::drills::start::{start_drill, synthetic_scenario};
 use crate::run::parameters::{bind_parameters, touched_by};
 use crate::run::runs::Runs;
 use crate::run::start::{NewRun, start_plan};
-use crate::wording::commands::{MoveAnswer, MoveRefusal, RunAnswer, StartRefusal, WrongHandler};
+use crate::wording::commands::{MoveRefusal, RunAnswer, StartRefusal, WrongHandler};
 
 /// Starts a manual failover. It bypasses the condition, its confirmation, the startup grace, the cool-down and the
 /// limit, but not the guards that protect data.
@@ -177,10 +176,7 @@ fn start_manual_run(
     let order = direction.map(|direction| check_order(cx.inputs(), now, direction, allow_data_loss)).transpose()?;
     let Order { replaced, under_way, missing } = order.unwrap_or_default();
     if let Some((run, direction)) = under_way.zip(direction) {
-        for member in direction.moving_along(cx.settings, cx.inputs()) {
-            enlist_again(&mut cx.decide_context(), now, member);
-        }
-        return Ok(Answer::for_run(MoveAnswer::AlreadyReturning { run: &run, region: &direction.pair.to }, &run));
+        return repeat_order(cx, now, by, direction, &run, command);
     }
     leave_out(cx.settings, scenario, &missing, &mut plan);
     let scenario = &*without(scenario, &missing);

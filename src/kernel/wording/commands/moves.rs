@@ -214,6 +214,11 @@ pub(crate) enum MoveAnswer<'a> {
         run: &'a RunId,
         region: &'a RegionName,
     },
+    TakesAlongAgain {
+        run: &'a RunId,
+        region: &'a RegionName,
+        services: &'a [&'a str],
+    },
     Stays {
         run: &'a RunId,
         service: &'a ServiceName,
@@ -253,6 +258,10 @@ impl fmt::Display for MoveAnswer<'_> {
         match *self {
             Self::AlreadyPrimary { service, region } => write!(f, "{region} is the primary of {service} already"),
             Self::AlreadyReturning { run, region } => write!(f, "run {run} is making {region} the primary already"),
+            Self::TakesAlongAgain { run, region, services } => {
+                let (names, go) = (abbreviate(services, ", "), if services.len() == 1 { "goes" } else { "go" });
+                write!(f, "run {run} is making {region} the primary, and {names} {go} along again")
+            }
             Self::Stays { run, service, region, cost } => {
                 write!(f, "run {run} started: {service} stays in {region}, {cost}")
             }

@@ -349,6 +349,7 @@ fn move_answer_examples() -> String {
     let examples = [
         AlreadyPrimary { service, region },
         AlreadyReturning { run, region },
+        TakesAlongAgain { run, region, services: &["billing"] },
         Stays { run, service, region, cost: &Cost::Nothing },
         AllStandbys { service },
         Reprotecting { run, standby: &"west".into(), active: &"east".into(), then: &["north"] },

@@ -239,3 +239,25 @@ fn repeated_signal_does_not_move_the_service_back() {
     signal(&mut case).expect("accepted");
     case.expect_protected(A);
 }
+
+#[test]
+fn aborted_member_goes_along_again_once_enough_people_order_it() {
+    let mut case = guarded(Setup { services: 2, shares_database: true, ..Setup::default() });
+    case.step("promote", "takes 40s");
+    case.lose(A);
+    case.expect(20, |case| case.pages("Answer by") > 0);
+    assert!(!starts(&mut case, "ann", failover("store@b")));
+    assert!(starts(&mut case, "bob", failover("store@b")));
+    let run_of_shop = |case: &Case| case.ledger().active_run_of(&"shop".into()).map(|run| run.id.clone());
+    case.expect(10, |case| run_of_shop(case).is_some());
+    case.command(Command::Abort { run: run_of_shop(&case), all: false }).expect("aborted");
+    case.expect(10, |case| run_of_shop(case).is_none());
+
+    let answer = case.command_by("ann", failover("shop@b")).expect("accepted");
+    assert!(answer.text.contains("1 of 2"), "{}", answer.text);
+    assert!(!case.run_until(5, |case| run_of_shop(case).is_some()), "{}", case.trace());
+    let answer = case.command_by("bob", failover("shop@b")).expect("accepted");
+    assert!(answer.text.contains("shop goes along again"), "{}", answer.text);
+    case.expect(5, |case| run_of_shop(case).is_some());
+    case.expect(90, |case| case.serves(SHOP, B) && case.serves(STORE, B));
+}

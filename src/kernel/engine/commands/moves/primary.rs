@@ -17,7 +17,7 @@ use crate::decide::placement::prepare::unit_return::departing_members;
 use crate::decide::placement::service_state::{
     ACTIVE, Data, Database, MoveKind, MoveProgress, MoveStage, RegionId, Traffic,
 };
-use crate::decide::regions::enlist::{enlist_services, join_unit};
+use crate::decide::regions::enlist::{enlist_again, enlist_services, join_unit, move_left_by_abort};
 use crate::decide::regions::stored::{Direction, active_directions, store_abandoned};
 use crate::engine::commands::access::two_person_rule::{
     EarlierApprovals, collect_approval, plan_change, with_smaller_loss,
@@ -230,6 +230,35 @@ pub(crate) fn check_order(
     let run = run.filter(|_| !is_caused(Harm::OperatorIgnored)).map(|run| run.id.clone());
     let (under_way, replaced) = if is_on_its_way { (run, None) } else { (None, run) };
     Ok(Order { replaced, under_way, missing })
+}
+
+/// Answers an order that `run` is carrying out already. A member of the unit whose own run was aborted goes along again.
+/// That starts a run, so it takes as many approvers as the first order did.
+pub(crate) fn repeat_order(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    by: Authorized<'_>,
+    direction: Direction<'_>,
+    run: &RunId,
+    command: &OperatorCommand,
+) -> Result<Answer, Refusal> {
+    let region = &direction.pair.to;
+    let mut left_behind = direction.moving_along(cx.settings, cx.inputs());
+    left_behind.retain(|member| move_left_by_abort(cx.inputs(), *member).is_some());
+    let Some(first) = left_behind.first() else {
+        return Ok(Answer::for_run(MoveAnswer::AlreadyReturning { run, region }, run));
+    };
+    let plan = bind_plan(cx.settings, first.scenario.plan.as_ref(), &Arguments::new())
+        .ok_or_else(|| Refusal::new(MoveRefusal::NoPromotingPlan { service: first.service(), region }))?;
+    let change = plan_change(cx.decider, cx.runs, first.scenario, &plan);
+    if let Err(pending) = collect_approval(cx, now, by, &change, command)? {
+        return Ok(pending);
+    }
+    for &member in &left_behind {
+        enlist_again(&mut cx.decide_context(), now, member);
+    }
+    let services: Vec<&str> = left_behind.iter().map(|member| member.service().as_str()).collect();
+    Ok(Answer::for_run(MoveAnswer::TakesAlongAgain { run, region, services: &services }, run))
 }
 
 /// True if the configuration has changed a step that the run has yet to finish.
