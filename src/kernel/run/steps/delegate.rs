@@ -191,14 +191,14 @@ impl Barriers {
         }
     }
 
-    /// Lets no service of a planned switchover promote before all have fenced their databases, and have their last writes.
+    /// Lets no service of a switchover promote before all have fenced their databases, and have their last writes.
     ///
     /// A member whose standby does not catch up gives the move up, and the others go back with it. One that had promoted a
     /// database of its own could not, and would take the shared ones away from that member (right.toml: "a unit promotes
-    /// only when all have their last writes").
+    /// only when all have their last writes"). That also holds in the outage of one member, since the others still serve.
     fn hold_promotions(&mut self, ledger: &Ledger, unit: &[&Driver]) {
         let runs = || unit.iter().map(|driver| &ledger.runs[&driver.run]);
-        if !runs().all(RunLedger::is_planned_switchover) || runs().any(RunLedger::may_have_promoted) {
+        if runs().any(RunLedger::may_have_promoted) {
             return;
         }
         let is_handing_over = |driver: &&Driver| {
