@@ -9,7 +9,7 @@ use crate::model::{Cause, FailureDomain, Inconclusive, ProbeName};
 /// Why a standby's position says nothing about the writes that it lacks. Each sentence calls the standby "it".
 #[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
 pub(crate) enum HistoryMismatch {
-    #[display("it is empty: its primary came back without its data, and it replicated that")]
+    #[display("it is empty: it came back without its data, or has replicated a primary that did")]
     Emptied,
     #[display("it has writes that {primary} has lost, and lacks those that took their numbers")]
     PrimaryLostWrites { primary: ProbeName },

@@ -86,6 +86,11 @@ pub(crate) fn has_source_started_read_only(inputs: Inputs<'_>, now: Now, directi
     sources.any(|source| source.has(Symptom::Held) && !source.has(Symptom::HeldByAgent))
 }
 
+/// Returns the probe of a database in `to` that takes writes.
+pub(crate) fn writable_target(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<ProbeName> {
+    Observed::new(inputs, now, direction).writable_target().map(|target| target.settings.name.clone())
+}
+
 /// Returns what a database in `to` has last reported about the failure of its replication.
 pub(crate) fn replication_error(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<String> {
     Observed::new(inputs, now, direction)

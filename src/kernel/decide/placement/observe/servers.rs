@@ -102,6 +102,10 @@ impl<'a> Observed<'a> {
         self.states(self.targets()).min().unwrap_or(Database::Absent)
     }
 
+    pub(super) fn writable_target(self) -> Option<&'a Detector> {
+        self.targets().find(|target| database_state(target, self.since, self.now.mono).takes_writes())
+    }
+
     pub(super) fn is_target_all_writable(self) -> bool {
         self.targets().next().is_some() && self.states(self.targets()).all(|state| state == Database::Writable)
     }

@@ -7,7 +7,7 @@ use crate::decide::context::DecideContext;
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit, admit_beside};
 use crate::decide::placement::observe::Assessment;
-use crate::decide::placement::observe::evidence::evidence;
+use crate::decide::placement::observe::evidence::{evidence, writable_target};
 use crate::decide::placement::observe::standby::{RESUME_TIMEOUT, has_returned, is_reachable, may_reprotect};
 use crate::decide::placement::operation::{Manner, Operation, PreparedRun};
 use crate::decide::placement::service_state::{ACTIVE, Database, MoveStage, RegionId, Traffic};
@@ -296,7 +296,9 @@ fn fence_run(
     let mut plan = bind_plan(inputs.settings, direction.pair.fence.as_ref(), &Arguments::new())?;
     insert_router_checks(&mut plan, checks);
     let scenario = ScenarioSettings { service: direction.fence_lane(), ..direction.scenario.clone() };
-    let purpose = Purpose::TwoPrimaries { old: direction.scenario.replication.first()?.standby.clone() };
+    let first = &direction.scenario.replication.first()?.standby;
+    let purpose =
+        Purpose::TwoPrimaries { old: writable_target(inputs, now, direction).unwrap_or_else(|| first.clone()) };
     Some(PreparedRun { admitted, scenario, incident: None, purpose, plan, kind: RunKind::Graceful })
 }
 
