@@ -52,6 +52,11 @@ pub(crate) enum Hazard {
         writes: Option<Writes>,
         may_have_lost_in_restart: bool,
     },
+    /// Several databases would lose writes. One approval is for all of them.
+    InSeveralDatabases {
+        largest: Box<Hazard>,
+        others: Vec<Hazard>,
+    },
     /// The old side serves again, and nothing measures its writes.
     UnmeasuredReturn,
     PromotedEarlier {
@@ -121,6 +126,10 @@ impl fmt::Display for Hazard {
                      accepted loss is {limit}"
                 )
             }
+            Self::InSeveralDatabases { largest, others } => {
+                largest.fmt(f)?;
+                others.iter().try_for_each(|other| write!(f, ". Also, {other}"))
+            }
             Self::UnmeasuredReturn => f.write_str(
                 "the old side serves again and is not fenced, so it may have writes that the promoted server lacks; \
                  the scenario names no `replication` to measure them",
@@ -155,6 +164,7 @@ impl Hazard {
             Self::TargetLags { .. } | Self::Shortfall { .. } | Self::StrandedWrites { .. } | Self::UnmeasuredReturn => {
                 "those writes are lost".into()
             }
+            Self::InSeveralDatabases { .. } => "all those writes are lost".into(),
             Self::PromotedEarlier { .. } => "every write since it was detached is lost".into(),
             Self::FenceFailed { source, .. } => {
                 format!("there are two primaries, and whatever is written to {source} from now on is lost")
@@ -187,6 +197,7 @@ impl Hazard {
                     optional(", and so is whatever ", restarted, " has lost in its restart")
                 )
             }
+            Self::InSeveralDatabases { largest, .. } => largest.cost_to_stay(),
             Self::UnmeasuredReturn => "traffic stays, and the promoted server must become a replica again".into(),
             Self::PromotedEarlier { .. } => "nothing is lost, and nothing moves".into(),
             Self::FenceFailed { source, .. } => {

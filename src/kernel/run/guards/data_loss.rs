@@ -1,5 +1,6 @@
 //! The data-loss guard during a run, in either direction (S5, S17).
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use crate::decide::regions::stored::Direction;
@@ -10,8 +11,8 @@ use crate::journal::state::run::RunLedger;
 use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Harm, Sabotage, is_broken, is_caused};
 use crate::model::{
-    Condition, EffectKind, ExpectedState, Gate, Health, Hold, MonoTime, ProbeName, ReplicationEvidence,
-    ReplicationPair, Role, RunKind, StepName, StopReason, Subject, Truth, WallTime,
+    Condition, EffectKind, ExpectedState, Gate, GuardStop, Health, Hold, HumanDuration, MonoTime, ProbeName,
+    ReplicationEvidence, ReplicationPair, Role, RunKind, StepName, StopReason, Subject, Truth, WallTime,
 };
 use crate::plan::ancestors;
 use crate::plan::moves::is_same_move;
@@ -101,10 +102,17 @@ impl RunGuards<'_> {
             Some(Role::Primary) if has_promoted => self.after_promotion(sides),
             _ => self.before_promotion(sides, context),
         });
-        let objection = objections
-            .chain(self.loss_of_members(context))
-            .find(|objection| !self.is_overruled(objection.stop.reason))?;
+        let open = objections.chain(self.loss_of_members(context)).filter(|objection| !self.is_accepted(objection));
+        let objection = for_all_databases(open.collect())?;
         (objection.stop.reason != StopReason::StrandedWrites || !self.have_databases_left()).then_some(objection)
+    }
+
+    /// True if a standby has lost data after an operator was shown an amount. That approval was for a smaller loss.
+    pub(super) fn exceeds_approval(&self, objection: &Objection) -> bool {
+        let mut approved = self.run.accepted.iter().filter(|stop| stop.reason == StopReason::DataLoss);
+        (objection.stop.reason, objection.stop.loss) == (StopReason::DataLoss, None)
+            && approved.all(|stop| stop.loss.is_some())
+            && self.directed_pairs().any(|sides| sides.has_regressed())
     }
 
     /// True if another member that uses all of this service's databases has sent its clients to the target.
@@ -475,6 +483,19 @@ impl RunGuards<'_> {
         let target = self.directed_pairs().find(is_unread)?.pair.standby.clone();
         Some(self.new_objection(StopReason::TargetDown, Hazard::TargetUnread { target }))
     }
+}
+
+/// Joins the first objection with those of the other databases that have the same reason. Its approval overrules them all, so
+/// it must show them all, and record the largest loss (right.toml: "a stop shows the loss of every database").
+fn for_all_databases(mut objections: Vec<Objection>) -> Option<Objection> {
+    let Objection { stop: GuardStop { reason, .. }, grace, .. } = *objections.first()?;
+    objections.retain(|objection| objection.stop.reason == reason);
+    objections.sort_by_key(|objection| Reverse(objection.stop.loss.map_or(Duration::MAX, HumanDuration::get)));
+    let Objection { stop, hazard, .. } = objections.remove(0);
+    let others: Vec<Hazard> = objections.into_iter().map(|other| other.hazard).collect();
+    let hazard =
+        if others.is_empty() { hazard } else { Hazard::InSeveralDatabases { largest: Box::new(hazard), others } };
+    Some(Objection { stop, hazard, grace })
 }
 
 /// The progress of a target that replicates from a live source.

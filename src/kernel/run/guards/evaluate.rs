@@ -90,7 +90,11 @@ impl<'a> RunGuards<'a> {
             &|| self.target_down(context),
             &|| self.failed_fence(context),
         ];
-        guards.into_iter().filter_map(|guard| guard()).find(|objection| !self.is_overruled(objection.stop.reason))
+        guards.into_iter().filter_map(|guard| guard()).find(|objection| !self.is_accepted(objection))
+    }
+
+    pub(super) fn is_accepted(&self, objection: &Objection) -> bool {
+        self.is_overruled(objection.stop.reason) && !self.exceeds_approval(objection)
     }
 
     pub(crate) fn is_overruled(&self, reason: StopReason) -> bool {

@@ -201,8 +201,11 @@ fn stop_run(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepI
     let choices = with_alternatives(cx.inputs(), now, cx.journal.run(&run), &reason);
     let subject = RunFact::Stopped { step: &step_title(cx.journal.run(&run), index), stop: &choices }.of(&run);
     let subject = with_outage(cx.inputs(), now, cx.journal.run(&run), subject);
-    // A guard stops the promotions of all databases at once, and one answer is enough for them.
-    let is_same = |(_, other): &(StepIndex, GuardStop)| is_same_stop(*other, *stop);
+    // A guard stops the promotions of all databases at once, and one answer is enough for them. A loss that has become
+    // unknown since is news.
+    let is_same = |(_, other): &(StepIndex, GuardStop)| {
+        is_same_stop(*other, *stop) && (stop.loss.is_some() || other.loss.is_none())
+    };
     let importance = if cx.journal.run(&run).stops.iter().any(is_same) { Importance::Info } else { Importance::Page };
     if cx.commit(
         now,

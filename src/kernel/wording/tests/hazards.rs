@@ -15,6 +15,12 @@ fn every_hazard() {
     let unknown = ExcessLoss { up_to: None, ..known };
     let writes = Some(Writes { transactions: Some(40), ..Writes::default() });
     let unmeasured = Hold::LagUnknown { probe: target(), why: String::new() };
+    let lags = |target: &str, loss| TargetLags {
+        target: target.into(),
+        source: Source(None),
+        loss: Ok(loss),
+        is_source_fenced: false,
+    };
     let hazards = [
         AlertOnly,
         Held(Hold::Paused { by: "ann".into() }),
@@ -36,6 +42,10 @@ fn every_hazard() {
             loss: unknown,
             writes: None,
             may_have_lost_in_restart: true,
+        },
+        InSeveralDatabases {
+            largest: Box::new(lags("shop-cache-west", MINUTES * 2)),
+            others: vec![lags("shop-db-west", MINUTES)],
         },
         UnmeasuredReturn,
         PromotedEarlier { target: Some("shop-west".into()) },
