@@ -297,3 +297,25 @@ fn standby_whose_application_never_passed_its_check_is_told_of_standby_healthy()
     case.crash();
     case.expect(30, |case| reason(case).contains("standby_healthy"));
 }
+
+#[test]
+fn old_primary_that_is_emptied_behind_the_promotion_is_no_way_back() {
+    for database in ["redis", "mysql", "postgres"] {
+        for has_restarted in [false, true] {
+            let mut case = Case::new(Setup { database, standby: Standby::Cold, ..Setup::default() });
+            case.expect_protected(A);
+            case.break_health(B);
+            case.command(switchover(SHOP, B)).expect("started");
+            case.expect(30, |case| case.is_writable(SHOP, B));
+            case.database(SHOP, A, "is recreated empty");
+            if has_restarted {
+                case.crash();
+            }
+            case.run_for(600);
+            assert_eq!(case.pages("To stay in a"), 0, "{database} {has_restarted}\n{}", case.trace());
+            case.repair_health(B);
+            case.expect(120, |case| case.serves(SHOP, B));
+            assert_eq!(case.missing_writes(SHOP), 0, "{database} {has_restarted}\n{}", case.trace());
+        }
+    }
+}

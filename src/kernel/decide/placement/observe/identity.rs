@@ -7,7 +7,9 @@ use crate::decide::placement::observe::servers::{Observed, is_empty};
 use crate::decide::placement::service_state::{Data, Database};
 use crate::decide::regions::stored::Direction;
 use crate::detect::detector::Detector;
-use crate::detect::replication::lineage::{UnknownLoss, has_lost_log_of, same_cluster, was_replaced_beside};
+use crate::detect::replication::lineage::{
+    UnknownLoss, has_lost_log_of, has_returned_with_less, same_cluster, was_replaced_beside,
+};
 use crate::detect::replication::setback::SetbackKind;
 use crate::journal::state::run::RunLedger;
 use crate::model::response::service_roles::PendingReason;
@@ -29,7 +31,7 @@ pub(super) fn data(inputs: Inputs<'_>, observed: Observed<'_>, direction: Direct
         .is_some_and(|roles| !roles.fuller_copies.is_subset(&roles.test_copies));
     if is_fuller_copy(inputs, direction) {
         if has_true_copy && direction.is_test_copy(inputs.ledger) { Data::Tested } else { Data::AheadOfActive }
-    } else if was_source_replaced_in_move(inputs, observed, direction) {
+    } else if has_source_lost_data_in_move(inputs, observed, direction) {
         Data::AheadOfActive
     } else if observed.pairs().filter(|(source, target)| !same_cluster(source, target)).any(is_foreign) {
         Data::Foreign
@@ -42,19 +44,39 @@ pub(super) fn data(inputs: Inputs<'_>, observed: Observed<'_>, direction: Direct
     }
 }
 
-/// True if a database that the service is leaving has been created anew since its successor was promoted.
+/// True if a database that the service is leaving has lost its data since its successor was promoted.
 ///
-/// No fuller copy is recorded during a move. The target would count as the stranger, and to stay with the empty server would
-/// seem to lose nothing. The run's epoch shows that the target is still the server that it has promoted.
+/// No fuller copy is recorded during a move. To stay with the empty server would seem to be the way back, and the target
+/// would then be overwritten. The run's epoch shows that the target is still the server that it has promoted.
 ///
-/// Only a new identity counts. A cache that restarts empty must not take away the way back.
-fn was_source_replaced_in_move(inputs: Inputs<'_>, observed: Observed<'_>, direction: Direction<'_>) -> bool {
+/// A cache that restarts empty beside a whole relational database must not take away the way back.
+fn has_source_lost_data_in_move(inputs: Inputs<'_>, observed: Observed<'_>, direction: Direction<'_>) -> bool {
     let Some(run) = direction.active_move(inputs.ledger).filter(|run| run.may_have_promoted()) else { return false };
     // The lead promotes a database that they share.
     let epoch = inputs.ledger.lead_of(run).unwrap_or(run).epoch;
-    let is_replaced =
-        |(source, target): (&Detector, &Detector)| !same_cluster(source, target) && target.epoch() >= Some(epoch);
-    !has_restored_backup(run) && observed.pairs().any(is_replaced)
+    let is_cache = |source: &Detector| has_keys(source) && !observed.sources().all(has_keys);
+    let has_lost_data = |(source, target): (&Detector, &Detector)| {
+        let has_less = !same_cluster(source, target)
+            || is_empty(source)
+            || has_returned_with_less(source, target)
+            || is_below_start_of(run, source, target);
+        has_less && !is_empty(target) && target.epoch() >= Some(epoch) && !is_cache(source)
+    };
+    !has_restored_backup(run) && observed.pairs().any(has_lost_data)
+}
+
+/// True if the source's log ends before a position that both servers had when the run began. Unlike a setback, the journal has
+/// that after a restart of the daemon. Redis may count from zero after any restart.
+fn is_below_start_of(run: &RunLedger, source: &Detector, target: &Detector) -> bool {
+    let stored = run.replication.iter().find(|stored| stored.standby == target.settings.name);
+    let common = stored.and_then(|stored| Some(stored.written?.1.min(stored.received?.1)));
+    let current =
+        source.facts.as_ref().filter(|facts| facts.role == Some(Role::Primary)).and_then(|facts| facts.offset);
+    !has_keys(source) && current.zip(common).is_some_and(|(current, common)| current < common)
+}
+
+fn has_keys(server: &Detector) -> bool {
+    server.facts.as_ref().is_some_and(|facts| facts.keys.is_some())
 }
 
 /// A server that was restored from a dump has an identity of its own.
@@ -136,7 +158,6 @@ pub(crate) enum LostData {
 
 /// The direction's `to` must be a fuller copy.
 pub(crate) fn lost_data(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> LostData {
-    let has_keys = |server: &Detector| server.facts.as_ref().is_some_and(|facts| facts.keys.is_some());
     let (lost, count) = (sources_with_lost_data(inputs, now, direction), direction.scenario.replication.len());
     if count == 1 || lost.len() == count || !lost.iter().copied().all(has_keys) {
         LostData::OfMainDatabase
