@@ -141,9 +141,7 @@ pub(crate) fn unproven_benefit(inputs: Inputs<'_>, now: Now, index: ScenarioInde
     let (active, standby) = (direction.pair.from.clone(), direction.pair.to.clone());
     let doubt = if is_application_failure(inputs, now, direction, incident) {
         UnprovenBenefit::DatabaseWorks { active, standby }
-    } else if machines(inputs, now, direction, &active) == Machines::Answer
-        && has_failed_in_target(inputs, direction, incident)
-    {
+    } else if has_failed_in_target(inputs, now, direction, incident) {
         UnprovenBenefit::HasFailedThere { active, standby }
     } else {
         return None;
@@ -153,15 +151,26 @@ pub(crate) fn unproven_benefit(inputs: Inputs<'_>, now: Now, index: ScenarioInde
 
 /// True if a move of this outage has started the application in the direction's `to`, and was given up before it got to the
 /// traffic. Each further attempt would stop the application in `from` again, where it may serve in spite of its health check.
-fn has_failed_in_target(inputs: Inputs<'_>, direction: Direction<'_>, incident: &Incident) -> bool {
-    let start = AdjustmentKind::Start.in_region(&direction.pair.to);
+///
+/// The machines in `from` must answer. Only a process has a probe for that. For other compute, that move's stop shows it.
+fn has_failed_in_target(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, incident: &Incident) -> bool {
+    if incident.run.is_none() || !direction.scenario.replication.is_empty() {
+        return false;
+    }
+    let (from, to) = (&direction.pair.from, &direction.pair.to);
     let has_failed = |run: &RunLedger| {
         let was_sent = |step: StepIndex| run.steps[step].attempts > 0;
+        let do_machines_answer = match machines(inputs, now, direction, from) {
+            Machines::Answer => true,
+            Machines::Silent => false,
+            Machines::Unobserved => run.has_resized(&AdjustmentKind::Stop.in_region(from)),
+        };
         run.is_superseded()
-            && run.sizing_steps(&start).into_iter().any(was_sent)
+            && do_machines_answer
+            && run.sizing_steps(&AdjustmentKind::Start.in_region(to)).into_iter().any(was_sent)
             && !run.steps_with(EffectKind::Route).any(was_sent)
     };
-    incident.run.is_some() && inputs.ledger.runs_of(&incident.id).any(has_failed)
+    inputs.ledger.runs_of(&incident.id).any(has_failed)
 }
 
 /// True for the switchover of an outage, and for the run of a member that has gone along with one.
