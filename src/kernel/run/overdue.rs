@@ -209,7 +209,9 @@ pub(crate) fn lateness_subject(
     let lateness = match (timing.delay.deadline, timing.delay.pace) {
         (Deadline::Passed, pace) if has_missed || pace < Pace::Slow => Lateness::HasMissed { rto },
         (Deadline::Passed, _) => Lateness::StallsPast { rto },
-        (Deadline::None, _) if run.is_planned() => Lateness::StallsInPlannedMove,
+        (Deadline::None, _) if run.is_planned() && !accompanies_recovery(inputs.ledger, run) => {
+            Lateness::StallsInPlannedMove
+        }
         (Deadline::None, _) | (Deadline::Ahead, Pace::Failing) => Lateness::Stalls,
         (Deadline::Ahead, _) => Lateness::MayMiss { rto, left: time_left(now, run) },
     };

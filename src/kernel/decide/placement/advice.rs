@@ -138,9 +138,11 @@ fn only_awaits_record(member: &ServiceState, run: &RunLedger) -> bool {
     })
 }
 
-/// Lets the page about a run of a declared service open with its outage, if customers are down.
+/// Lets the page about a run of a declared service open with its outage, if customers are down. If the run only goes along
+/// with the recovery of another member, that is the one whose customers wait for it.
 pub(crate) fn with_outage(inputs: Inputs<'_>, now: Now, run: &RunLedger, subject: Headline) -> Headline {
-    match outage_of(inputs.settings, inputs, now, run) {
+    let lead = inputs.ledger.lead_of(run).filter(|lead| lead.has_outage());
+    match [run].into_iter().chain(lead).find_map(|run| outage_of(inputs.settings, inputs, now, run)) {
         Some((about, region)) => subject.of_outage(about, region),
         None => subject,
     }
