@@ -209,7 +209,7 @@ pub(crate) fn lateness_subject(
     let lateness = match (timing.delay.deadline, timing.delay.pace) {
         (Deadline::Passed, pace) if has_missed || pace < Pace::Slow => Lateness::HasMissed { rto },
         (Deadline::Passed, _) => Lateness::StallsPast { rto },
-        (Deadline::None, _) if run.is_planned() && !accompanies_recovery(inputs.ledger, run) => {
+        (Deadline::None, _) if run.is_planned() && !inputs.ledger.lead_of(run).is_some_and(RunLedger::has_outage) => {
             Lateness::StallsInPlannedMove
         }
         (Deadline::None, _) | (Deadline::Ahead, Pace::Failing) => Lateness::Stalls,
