@@ -34,6 +34,8 @@ pub(crate) struct Circumstances {
     pub(crate) is_active_likely_to_fail: bool,
     /// True if the active database is silent behind a fence that does not hide it. It may only be restarting.
     pub(crate) is_active_silent: bool,
+    /// True during a move if the active region still has most of the data of a main database.
+    pub(crate) has_active_kept_most: bool,
     /// True if a move that was given up has left a process stopped in the active region: it still runs in another, or its
     /// start is pending.
     pub(crate) is_process_displaced: bool,
@@ -176,9 +178,10 @@ fn is_advisable(member: &ServiceState, circumstances: Circumstances, choice: Cho
         && choice.loss > Writes::WithinRpo
         && !member.has_clients(choice.region);
     // The active database has lost its data during the move, and the target has it.
-    let is_emptied = member.current_move().is_some_and(|current| {
-        current.stage >= MoveStage::Promoted && !current.is_ending && member[current.to].data == Data::AheadOfActive
-    });
+    let is_emptied = !circumstances.has_active_kept_most
+        && member.current_move().is_some_and(|current| {
+            current.stage >= MoveStage::Promoted && !current.is_ending && member[current.to].data == Data::AheadOfActive
+        });
     let has_no_database = choice.region == ACTIVE && (circumstances.is_active_silent || is_emptied);
     // The move would only stop the application where it can still be started.
     let has_no_machines = member[choice.region].is_silent() && member[ACTIVE].machines == Machines::Answer;

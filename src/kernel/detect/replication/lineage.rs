@@ -136,23 +136,18 @@ pub(crate) fn was_emptied_beside(primary: &Detector, other: &Detector) -> bool {
     setback_since_stream(primary, other) == Some(SetbackKind::Replaced)
 }
 
-/// True if a former primary was seen to return without data that its promoted standby has.
-pub(crate) fn has_returned_with_less(old: &Detector, promoted: &Detector) -> bool {
+/// True if a former primary may have returned without data that its promoted standby has.
+pub(crate) fn may_have_returned_with_less(old: &Detector, promoted: &Detector) -> bool {
     match setback_since_stream(old, promoted) {
         Some(SetbackKind::Replaced) => true,
         Some(SetbackKind::Older { offset }) => Some(offset) < promoted.forked_at(),
-        None => false,
+        // A Redis server with a new history has loaded a snapshot of unknown age.
+        None => {
+            let followed = promoted.received.as_ref().and_then(|received| received.history.as_deref());
+            old.facts.as_ref().is_some_and(|facts| facts.keys.is_some())
+                && followed.is_some_and(|followed| Some(followed) != old.log_history.history())
+        }
     }
-}
-
-/// Also true for a Redis server with a new history, which has loaded a snapshot of unknown age.
-pub(crate) fn may_have_returned_with_less(old: &Detector, promoted: &Detector) -> bool {
-    if setback_since_stream(old, promoted).is_some() {
-        return has_returned_with_less(old, promoted);
-    }
-    let followed = promoted.received.as_ref().and_then(|received| received.history.as_deref());
-    old.facts.as_ref().is_some_and(|facts| facts.keys.is_some())
-        && followed.is_some_and(|followed| Some(followed) != old.log_history.history())
 }
 
 /// True if a standby has a part of the log that its primary has lost.

@@ -319,3 +319,23 @@ fn old_primary_that_is_emptied_behind_the_promotion_is_no_way_back() {
         }
     }
 }
+
+#[test]
+fn clients_that_write_to_an_emptied_primary_do_not_make_it_the_way_back() {
+    for database in ["redis", "mysql", "postgres"] {
+        for fault in ["is recreated empty", "is restored from an older disk"] {
+            let mut case = Case::new(Setup { database, standby: Standby::Cold, ..Setup::default() });
+            case.expect_protected(A);
+            case.break_health(B);
+            case.lose(A);
+            case.expect(30, |case| case.is_writable(SHOP, B));
+            case.crash();
+            case.run_for(3);
+            case.database(SHOP, A, fault);
+            case.restart(A);
+            case.run_for(900);
+            assert_eq!(case.pages("To stay in a, which loses nothing"), 0, "{database} {fault}\n{}", case.trace());
+            assert!(!case.is_streaming(SHOP, B), "{database} {fault}: it is overwritten\n{}", case.trace());
+        }
+    }
+}

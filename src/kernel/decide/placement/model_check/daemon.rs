@@ -525,6 +525,7 @@ impl Daemon {
             is_active_full: false,
             is_active_likely_to_fail: false,
             is_active_silent: false,
+            has_active_kept_most: false,
             is_process_displaced: false,
             has_return_run_out_of_time: false,
             is_best_choice_costly: false,

@@ -7,6 +7,7 @@ use crate::decide::placement::amount::Amount;
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::fences::{fencing_move, only_makes_read_only};
 use crate::decide::placement::observe::held_up::{is_held_up, open_steps};
+use crate::decide::placement::observe::left_behind::has_source_kept_most;
 use crate::decide::placement::observe::parts::{is_start_pending, lacks_process, stopped_processes};
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::serving::serving;
@@ -25,6 +26,10 @@ pub(crate) fn circumstances(inputs: Inputs<'_>, now: Now, assessment: &Assessmen
         is_active_likely_to_fail: is_active_likely_to_fail(inputs, now, assessment),
         is_active_silent: Observed::new(inputs, now, assessment.direction(ACTIVE)).source() == Database::Down
             && fencing_move(inputs, now, &assessment.directions).is_some_and(|(_, run)| only_makes_read_only(run)),
+        has_active_kept_most: assessment
+            .directions
+            .iter()
+            .any(|direction| has_source_kept_most(inputs, now, *direction)),
         is_process_displaced: is_process_displaced(inputs, now, assessment),
         has_return_run_out_of_time: has_return_failed(inputs, now, assessment)
             && assessment.member.outage.is_some_and(|outage| outage.is_late)

@@ -3,15 +3,13 @@
 use std::collections::BTreeSet;
 
 use crate::decide::context::{DecideContext, Inputs};
-use crate::decide::placement::observe::servers::{Observed, is_empty};
+use crate::decide::placement::observe::left_behind::has_source_lost_data_in_move;
+use crate::decide::placement::observe::servers::{Observed, has_keys, is_empty};
 use crate::decide::placement::service_state::{Data, Database};
 use crate::decide::regions::stored::Direction;
 use crate::detect::detector::Detector;
-use crate::detect::replication::lineage::{
-    UnknownLoss, has_lost_log_of, has_returned_with_less, same_cluster, was_replaced_beside,
-};
+use crate::detect::replication::lineage::{UnknownLoss, has_lost_log_of, same_cluster, was_replaced_beside};
 use crate::detect::replication::setback::SetbackKind;
-use crate::journal::state::run::RunLedger;
 use crate::model::response::service_roles::PendingReason;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{Importance, Now, RegionName, Role};
@@ -31,8 +29,6 @@ pub(super) fn data(inputs: Inputs<'_>, observed: Observed<'_>, direction: Direct
         .is_some_and(|roles| !roles.fuller_copies.is_subset(&roles.test_copies));
     if is_fuller_copy(inputs, direction) {
         if has_true_copy && direction.is_test_copy(inputs.ledger) { Data::Tested } else { Data::AheadOfActive }
-    } else if has_source_lost_data_in_move(inputs, observed, direction) {
-        Data::AheadOfActive
     } else if observed.pairs().filter(|(source, target)| !same_cluster(source, target)).any(is_foreign) {
         Data::Foreign
     } else if observed.pairs().next().is_some() && observed.pairs().all(is_emptied) {
@@ -42,46 +38,6 @@ pub(super) fn data(inputs: Inputs<'_>, observed: Observed<'_>, direction: Direct
     } else {
         Data::Service
     }
-}
-
-/// True if a database that the service is leaving has lost its data since its successor was promoted.
-///
-/// No fuller copy is recorded during a move. To stay with the empty server would seem to be the way back, and the target
-/// would then be overwritten. The run's epoch shows that the target is still the server that it has promoted.
-///
-/// A cache that restarts empty beside a whole relational database must not take away the way back.
-fn has_source_lost_data_in_move(inputs: Inputs<'_>, observed: Observed<'_>, direction: Direction<'_>) -> bool {
-    let Some(run) = direction.active_move(inputs.ledger).filter(|run| run.may_have_promoted()) else { return false };
-    // The lead promotes a database that they share.
-    let epoch = inputs.ledger.lead_of(run).unwrap_or(run).epoch;
-    let is_cache = |source: &Detector| has_keys(source) && !observed.sources().all(has_keys);
-    let has_lost_data = |(source, target): (&Detector, &Detector)| {
-        let has_less = !same_cluster(source, target)
-            || is_empty(source)
-            || has_returned_with_less(source, target)
-            || is_below_start_of(run, source, target);
-        has_less && !is_empty(target) && target.epoch() >= Some(epoch) && !is_cache(source)
-    };
-    !has_restored_backup(run) && observed.pairs().any(has_lost_data)
-}
-
-/// True if the source's log ends before a position that both servers had when the run began. Unlike a setback, the journal has
-/// that after a restart of the daemon. Redis may count from zero after any restart.
-fn is_below_start_of(run: &RunLedger, source: &Detector, target: &Detector) -> bool {
-    let stored = run.replication.iter().find(|stored| stored.standby == target.settings.name);
-    let common = stored.and_then(|stored| Some(stored.written?.1.min(stored.received?.1)));
-    let current =
-        source.facts.as_ref().filter(|facts| facts.role == Some(Role::Primary)).and_then(|facts| facts.offset);
-    !has_keys(source) && current.zip(common).is_some_and(|(current, common)| current < common)
-}
-
-fn has_keys(server: &Detector) -> bool {
-    server.facts.as_ref().is_some_and(|facts| facts.keys.is_some())
-}
-
-/// A server that was restored from a dump has an identity of its own.
-fn has_restored_backup(run: &RunLedger) -> bool {
-    run.restored_backups().next().is_some()
 }
 
 /// Records the identities of the active databases, once the journal has anything to say about the service. A fence
@@ -140,7 +96,10 @@ pub(crate) fn track_fuller_copy(cx: &mut DecideContext<'_>, now: Now, direction:
         direction.update_roles(cx, now, |roles| {
             roles.fuller_copies.remove(region);
         });
-    } else if !is_recorded && !follows && has_lost_data(inputs, now, direction) {
+    } else if !is_recorded
+        && !follows
+        && (has_lost_data(inputs, now, direction) || has_source_lost_data_in_move(inputs, now, direction))
+    {
         direction.update_roles(cx, now, |roles| {
             roles.fuller_copies.insert(region.clone());
         });

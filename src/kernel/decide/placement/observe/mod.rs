@@ -12,6 +12,7 @@ pub(crate) mod fault;
 pub(crate) mod fences;
 pub(crate) mod held_up;
 pub(crate) mod identity;
+mod left_behind;
 pub(crate) mod local_failover;
 pub(crate) mod lost_primary;
 mod member;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::placement::amount::Amount;
+use crate::decide::placement::observe::left_behind::may_have_less;
 use crate::decide::placement::observe::progress::{progress, unit_left_at};
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standing::is_move_disputed;
@@ -283,7 +284,7 @@ impl Meter<'_> {
 
     /// Returns what the target of this daemon's own move has taken since its promotion.
     fn written_to_target(&self, run: &RunLedger, source: &Detector, target: &Detector) -> Amount {
-        if target.is_promoted_for_good() || may_have_returned_with_less(source, target) {
+        if target.is_promoted_for_good() || may_have_less(run, source, target) {
             return Amount::Unknown;
         }
         // Each attempt of the promotion has been refused, or has had no effect yet.
