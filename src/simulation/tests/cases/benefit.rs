@@ -162,15 +162,29 @@ fn standby_that_fails_with_the_primary_is_promoted_and_gets_traffic_when_healthy
     }
 }
 
-#[test]
-fn group_that_did_not_come_up_is_not_tried_again_without_a_person() {
+fn cold_group_after_an_order_to_stay() -> Case {
     let mut case = Case::new(Setup { database: "", standby: Standby::Cold, ..Setup::default() });
     case.given("application of shop is down in b");
     case.break_health(A);
     case.expect(30, |case| case.runs_of("failover") == 1);
     case.expect(600, |case| case.pages("To stay in a") > 0);
     case.obey_page();
+    case
+}
+
+#[test]
+fn group_that_did_not_come_up_is_not_tried_again_without_a_person() {
+    let mut case = cold_group_after_an_order_to_stay();
     let automatic = |case: &Case| case.ledger().runs.values().filter(|run| run.purpose == Purpose::Automatic).count();
     assert!(!case.run_until(900, |case| automatic(case) > 1), "{}", case.trace());
     assert!(case.pages("did not come up in b") > 0, "{}", case.trace());
+}
+
+#[test]
+fn group_that_did_not_come_up_gets_another_try_when_the_region_is_lost() {
+    let mut case = cold_group_after_an_order_to_stay();
+    case.expect(600, |case| case.pages("did not come up in b") > 0);
+    case.given("application of shop is up in b");
+    case.lose(A);
+    case.expect(120, |case| case.traffic(SHOP) == B);
 }

@@ -152,7 +152,8 @@ pub(crate) fn unproven_benefit(inputs: Inputs<'_>, now: Now, index: ScenarioInde
 /// True if a move of this outage has started the application in the direction's `to`, and was given up before it got to the
 /// traffic. Each further attempt would stop the application in `from` again, where it may serve in spite of its health check.
 ///
-/// The machines in `from` must answer. Only a process has a probe for that. For other compute, that move's stop shows it.
+/// The machines in `from` must answer. Only a process has a probe for that. For other compute, that move's stop shows it,
+/// for as long as the health check there still gets an answer.
 fn has_failed_in_target(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, incident: &Incident) -> bool {
     if incident.run.is_none() || !direction.scenario.replication.is_empty() {
         return false;
@@ -163,7 +164,10 @@ fn has_failed_in_target(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, 
         let do_machines_answer = match machines(inputs, now, direction, from) {
             Machines::Answer => true,
             Machines::Silent => false,
-            Machines::Unobserved => run.has_resized(&AdjustmentKind::Stop.in_region(from)),
+            Machines::Unobserved => {
+                run.has_resized(&AdjustmentKind::Stop.in_region(from))
+                    && !Observed::new(inputs, now, direction).names().is_application_out_of_reach(from)
+            }
         };
         run.is_superseded()
             && do_machines_answer

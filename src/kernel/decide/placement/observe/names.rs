@@ -128,6 +128,13 @@ impl<'a> Names<'a> {
         healths.min_by_key(|health| (*health != Health::Down, *health == Health::Up)).unwrap_or(Health::Unknown)
     }
 
+    /// True if no health check of a region gets a connection or an answer.
+    pub(super) fn is_application_out_of_reach(self, region: &RegionName) -> bool {
+        let probes = self.parts.applications.get(region).into_iter().flat_map(|application| &application.probes);
+        probes.filter_map(|probe| self.inputs.monitor.detector(probe)).map(Detector::is_out_of_reach).min()
+            == Some(true)
+    }
+
     /// True if a region's application has passed its last check, although it may not count as up yet.
     pub(super) fn has_application_just_passed(self, region: &RegionName) -> bool {
         let probes = self.parts.applications.get(region).into_iter().flat_map(|application| &application.probes);
