@@ -103,8 +103,28 @@ impl RunGuards<'_> {
             _ => self.before_promotion(sides, context),
         });
         let open = objections.chain(self.loss_of_members(context)).filter(|objection| !self.is_accepted(objection));
-        let objection = for_all_databases(open.collect())?;
+        let objection = self.for_all_databases(open.collect())?;
         (objection.stop.reason != StopReason::StrandedWrites || !self.have_databases_left()).then_some(objection)
+    }
+
+    /// Joins the first objection with those of the other databases that have the same reason. Its approval overrules them all,
+    /// so it must show them all, and record the largest loss (right.toml: "a stop shows the loss of every database").
+    fn for_all_databases(&self, mut objections: Vec<Objection>) -> Option<Objection> {
+        let Objection { stop: GuardStop { reason, .. }, grace, .. } = *objections.first()?;
+        objections.retain(|objection| objection.stop.reason == reason);
+        objections.sort_by_key(|objection| Reverse(objection.stop.loss.map_or(Duration::MAX, HumanDuration::get)));
+        let largest = objections.remove(0);
+        if objections.is_empty() {
+            return Some(largest);
+        }
+        let others = objections.into_iter().map(|other| other.hazard).collect();
+        let sources = self.directed_pairs().filter_map(|sides| sides.source);
+        Some(Objection {
+            stop: largest.stop,
+            hazard: Hazard::InSeveralDatabases { largest: Box::new(largest.hazard), others },
+            grace,
+            last_return: sources.filter(|source| source.health() == Some(Health::Up)).map(Detector::since).max(),
+        })
     }
 
     /// True if a standby has lost data after an operator was shown an amount. That approval was for a smaller loss.
@@ -483,19 +503,6 @@ impl RunGuards<'_> {
         let target = self.directed_pairs().find(is_unread)?.pair.standby.clone();
         Some(self.new_objection(StopReason::TargetDown, Hazard::TargetUnread { target }))
     }
-}
-
-/// Joins the first objection with those of the other databases that have the same reason. Its approval overrules them all, so
-/// it must show them all, and record the largest loss (right.toml: "a stop shows the loss of every database").
-fn for_all_databases(mut objections: Vec<Objection>) -> Option<Objection> {
-    let Objection { stop: GuardStop { reason, .. }, grace, .. } = *objections.first()?;
-    objections.retain(|objection| objection.stop.reason == reason);
-    objections.sort_by_key(|objection| Reverse(objection.stop.loss.map_or(Duration::MAX, HumanDuration::get)));
-    let Objection { stop, hazard, .. } = objections.remove(0);
-    let others: Vec<Hazard> = objections.into_iter().map(|other| other.hazard).collect();
-    let hazard =
-        if others.is_empty() { hazard } else { Hazard::InSeveralDatabases { largest: Box::new(hazard), others } };
-    Some(Objection { stop, hazard, grace })
 }
 
 /// The progress of a target that replicates from a live source.

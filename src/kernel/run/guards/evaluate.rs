@@ -48,6 +48,8 @@ pub(crate) struct Objection {
     pub(crate) hazard: Hazard,
     /// The time that the objection must last before the run stops.
     pub(crate) grace: Duration,
+    /// If it is about several databases: the time at which the last of the old primaries was found up again.
+    pub(crate) last_return: Option<MonoTime>,
 }
 
 /// One evaluation of a run's guards, for one step.
@@ -146,7 +148,12 @@ impl<'a> RunGuards<'a> {
     }
 
     pub(crate) fn new_objection(&self, reason: StopReason, hazard: Hazard) -> Objection {
-        Objection { stop: GuardStop { gate: self.gate, reason, loss: None }, hazard, grace: self.grace() }
+        Objection {
+            stop: GuardStop { gate: self.gate, reason, loss: None },
+            hazard,
+            grace: self.grace(),
+            last_return: None,
+        }
     }
 
     /// True if an unfinished step before the move may repair the target.

@@ -12,13 +12,13 @@ use crate::event::EngineEffect;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
-use crate::model::{Gate, GuardStop, Importance, JournalEntry, NoticeKind, Now, ProbeName, StopReason};
+use crate::model::{Gate, GuardStop, HumanDuration, Importance, JournalEntry, NoticeKind, Now, ProbeName, StopReason};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 use crate::run::guards::evaluate::{CheckContext, Objection, RunGuards};
 use crate::run::state::activity::{ActivityState, GateWait};
 use crate::run::state::driver::{Driver, PendingChange};
-use crate::run::steps::end::{cancel_instead_of_stop, resume_step};
+use crate::run::steps::end::{cancel_instead_of_stop, resume_step, unpark};
 use crate::run::title::step_title;
 use crate::wording::RunFact;
 use crate::wording::hazards::{Dilemma, MissingEvidence};
@@ -139,6 +139,9 @@ pub(crate) fn watch_guards(cx: &mut RunContext<'_>, now: Now, driver: &mut Drive
         (Some(objection), CheckContext::Between) => objection.grace,
         // People have been told that this daemon changes nothing, and the other may be moving the service its own way.
         _ if other_daemon(cx.journal.ledger(), &run.service).is_some() => return false,
+        (Some(objection), CheckContext::Stopped(_)) if is_worse_than_shown(run, now, step, objection) => {
+            objection.grace
+        }
         (None, CheckContext::Stopped(_)) if guards.unread_target(now.mono.minus(guards.grace())).is_none() => {
             guards.grace()
         }
@@ -150,7 +153,13 @@ pub(crate) fn watch_guards(cx: &mut RunContext<'_>, now: Now, driver: &mut Drive
         return false;
     }
     match objection {
-        Some(objection) => stop_run(cx, now, driver, step, &objection),
+        Some(objection) => {
+            // The new stop replaces the old one, so that an approval accepts what people were last shown.
+            if context != CheckContext::Between && !unpark(cx, now, driver, step) {
+                return false;
+            }
+            stop_run(cx, now, driver, step, &objection);
+        }
         None => return resume_step(cx, now, driver, step, Resumption::GuardsPass),
     }
     true
@@ -182,6 +191,18 @@ fn is_same_stop(first: GuardStop, second: GuardStop) -> bool {
     (first.gate, first.reason) == (second.gate, second.reason)
 }
 
+/// True if an approval of the step's stop would accept more than its page has shown: the loss has become unknown, has grown by
+/// more than the time since, or is now also that of a database which was out of reach then.
+fn is_worse_than_shown(run: &RunLedger, now: Now, step: StepIndex, objection: &Objection) -> bool {
+    let shown = run.guard_stop(step).filter(|stop| stop.reason == objection.stop.reason);
+    let Some((shown, at)) = shown.zip(run.steps[step].changed) else { return false };
+    let has_grown = |shown: HumanDuration| {
+        let expected = shown.get().saturating_add(now.wall.since(at)).saturating_add(objection.grace);
+        objection.stop.loss.is_none_or(|loss| loss.get() > expected)
+    };
+    shown.loss.is_some_and(has_grown) || objection.last_return > Some(now.mono_of(at))
+}
+
 /// Stops the step, and pages with both choices and their costs.
 fn stop_run(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex, objection: &Objection) {
     if cancel_instead_of_stop(cx, now, driver, index, &objection.hazard.to_string()) {
@@ -201,10 +222,9 @@ fn stop_run(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepI
     let choices = with_alternatives(cx.inputs(), now, cx.journal.run(&run), &reason);
     let subject = RunFact::Stopped { step: &step_title(cx.journal.run(&run), index), stop: &choices }.of(&run);
     let subject = with_outage(cx.inputs(), now, cx.journal.run(&run), subject);
-    // A guard stops the promotions of all databases at once, and one answer is enough for them. A loss that has become
-    // unknown since is news.
-    let is_same = |(_, other): &(StepIndex, GuardStop)| {
-        is_same_stop(*other, *stop) && (stop.loss.is_some() || other.loss.is_none())
+    // A guard stops the promotions of all databases at once, and one answer is enough for them.
+    let is_same = |(other_step, other): &(StepIndex, GuardStop)| {
+        is_same_stop(*other, *stop) && !is_worse_than_shown(cx.journal.run(&run), now, *other_step, objection)
     };
     let importance = if cx.journal.run(&run).stops.iter().any(is_same) { Importance::Info } else { Importance::Page };
     if cx.commit(

@@ -318,6 +318,17 @@ fn fail_drill(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: Ste
     record_drill_verdict(&mut cx.decide_context(), now, &driver.run, DrillVerdict::Failed { reason })
 }
 
+/// Ends the stop of a step, and accepts nothing. Returns false if that could not be recorded.
+pub(crate) fn unpark(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex) -> bool {
+    let (run, by) = (driver.run.clone(), DAEMON_ACTOR.to_owned());
+    let step = cx.journal.run(&run).plan.steps[index].name.clone();
+    let is_recorded = cx.commit(now, JournalEntry::StepUnparked { run, step, by, accepted: false });
+    if is_recorded {
+        driver.steps[index] = Activity::idle();
+    }
+    is_recorded
+}
+
 /// Resumes a stopped step automatically. Returns false if that could not be recorded.
 pub(crate) fn resume_step(
     cx: &mut RunContext<'_>,
@@ -327,17 +338,12 @@ pub(crate) fn resume_step(
     reason: Resumption,
 ) -> bool {
     let run = driver.run.clone();
-    let step = cx.journal.run(&run).plan.steps[index].name.clone();
     // To try again after a refusal is no news until it works.
     let is_news = cx.journal.run(&run).refusals(index).is_none();
     let subject = RunFact::Continues { step: &step_title(cx.journal.run(&run), index), reason }.of(&run);
-    if !cx.commit(
-        now,
-        JournalEntry::StepUnparked { run: run.clone(), step, by: DAEMON_ACTOR.to_owned(), accepted: false },
-    ) {
+    if !unpark(cx, now, driver, index) {
         return false;
     }
-    driver.steps[index] = Activity::idle();
     driver.precheck.expire();
     if is_news {
         cx.notify_run(now, NoticeKind::RunStarted, Importance::Info, &run, subject);
