@@ -34,7 +34,7 @@ pub(crate) struct Circumstances {
     pub(crate) is_active_likely_to_fail: bool,
     /// True if the active database is silent behind a fence that does not hide it. It may only be restarting.
     pub(crate) is_active_silent: bool,
-    /// True during a move if the active region still has most of the data of a main database.
+    /// True during a move if the active region still has most of its data.
     pub(crate) has_active_kept_most: bool,
     /// True if a move that was given up has left a process stopped in the active region: it still runs in another, or its
     /// start is pending.

@@ -104,7 +104,7 @@ fn is_ahead(primary: &Detector, standby: &Detector) -> bool {
 }
 
 /// Returns how the primary has gone backwards since the other server last streamed.
-fn setback_since_stream(primary: &Detector, other: &Detector) -> Option<SetbackKind> {
+pub(crate) fn setback_since_stream(primary: &Detector, other: &Detector) -> Option<SetbackKind> {
     primary.setback.as_ref().filter(|setback| Some(setback.at) > other.streamed_at).map(|setback| setback.kind)
 }
 

@@ -339,3 +339,33 @@ fn clients_that_write_to_an_emptied_primary_do_not_make_it_the_way_back() {
         }
     }
 }
+
+#[test]
+fn new_writes_are_not_data_that_an_emptied_primary_has_kept() {
+    let mut case = Case::new(Setup { database: "mysql", standby: Standby::Cold, ..Setup::default() });
+    case.expect_protected(A);
+    case.break_health(B);
+    case.lose(A);
+    case.expect(30, |case| case.is_writable(SHOP, B));
+    case.database(SHOP, A, "is recreated empty");
+    case.restart(A);
+    case.database(SHOP, A, "takes test writes");
+    // It had an hour of writes.
+    case.run_for(3_000);
+    assert_eq!(case.pages("To stay in a"), 0, "{}", case.trace());
+}
+
+#[test]
+fn older_redis_is_no_way_back_after_a_restart_either() {
+    let mut case = Case::new(Setup { database: "redis", ..Setup::default() });
+    case.expect_protected(A);
+    case.given("router refuses changes");
+    case.lose(A);
+    case.expect(30, |case| case.is_writable(SHOP, B));
+    case.bring_back(A);
+    case.database(SHOP, A, "is restored from an older disk");
+    case.run_for(60);
+    case.crash();
+    // Its clients take it past its former position in ten minutes.
+    assert!(!case.run_until(900, |case| case.is_streaming(SHOP, B)), "{}", case.trace());
+}

@@ -7,7 +7,8 @@ use crate::decide::context::Inputs;
 use crate::decide::placement::observe::servers::{Observed, has_keys, is_empty};
 use crate::decide::regions::stored::Direction;
 use crate::detect::detector::Detector;
-use crate::detect::replication::lineage::{may_have_returned_with_less, same_cluster};
+use crate::detect::replication::lineage::{may_have_returned_with_less, same_cluster, setback_since_stream};
+use crate::detect::replication::setback::SetbackKind;
 use crate::journal::state::run::RunLedger;
 use crate::model::{Now, ReplicationEvidence, Role};
 
@@ -20,8 +21,11 @@ pub(super) fn has_source_lost_data_in_move(inputs: Inputs<'_>, now: Now, directi
     // The lead promotes a database that they share.
     let epoch = inputs.ledger.lead_of(run).unwrap_or(run).epoch;
     let has_lost_data = |(source, target): (&Detector, &Detector)| {
-        // Any restart of Redis begins a new history, so only its keys can show a loss.
-        let is_proved = !has_keys(source) || has_lost_most(run, source, target);
+        // Any restart of Redis begins a new history, and may count from zero although it has kept everything. Its keys show
+        // a loss, and so does the position of an older snapshot.
+        let is_proved = !has_keys(source)
+            || has_lost_most(run, source, target)
+            || (position(source) > Some(0) && is_below_start(run, source, target));
         let has_less = !same_cluster(source, target) || (may_have_less(run, source, target) && is_proved);
         has_less && !is_empty(target) && target.epoch() >= Some(epoch)
     };
@@ -29,24 +33,40 @@ pub(super) fn has_source_lost_data_in_move(inputs: Inputs<'_>, now: Now, directi
     run.restored_backups().next().is_none() && main_databases(Observed::new(inputs, now, direction)).any(has_lost_data)
 }
 
-/// True during a move if one of the main databases in `from` has kept most of its data. To stay is then still a choice, at a
-/// cost. An empty server is none.
+/// True during a move if the main databases in `from` have kept most of their data. To stay is then still a choice, at a cost.
+/// An empty server is none. Of several stores of keys, one that restarts empty is taken for the cache.
 pub(super) fn has_source_kept_most(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
     let Some(run) = direction.active_move(inputs.ledger) else { return false };
-    main_databases(Observed::new(inputs, now, direction)).any(|(source, target)| !has_lost_most(run, source, target))
+    let observed = Observed::new(inputs, now, direction);
+    let has_kept_most = |(source, target): (&Detector, &Detector)| !has_lost_most(run, source, target);
+    if observed.sources().all(has_keys) {
+        observed.pairs().any(has_kept_most)
+    } else {
+        main_databases(observed).all(has_kept_most)
+    }
 }
 
-/// True if the source may have returned without data that the target has. Unlike a setback, the positions at the run's start
-/// outlast a restart of the daemon.
+/// True if the source may have returned without data that the target has.
 pub(super) fn may_have_less(run: &RunLedger, source: &Detector, target: &Detector) -> bool {
-    let common = stored(run, target).and_then(|stored| Some(stored.written?.1.min(stored.received?.1)));
-    may_have_returned_with_less(source, target)
-        || position(source).zip(common).is_some_and(|(own, common)| own < common)
+    may_have_returned_with_less(source, target) || is_below_start(run, source, target)
 }
 
+/// True if the source's log ends before a position that both servers had when the run began. Unlike a setback, that outlasts a
+/// restart of the daemon.
+fn is_below_start(run: &RunLedger, source: &Detector, target: &Detector) -> bool {
+    let common = stored(run, target).and_then(|stored| Some(stored.written?.1.min(stored.received?.1)));
+    position(source).zip(common).is_some_and(|(own, common)| own < common)
+}
+
+/// What clients have written to the source since it returned is not data that it has kept.
 fn has_lost_most(run: &RunLedger, source: &Detector, target: &Detector) -> bool {
+    let returned_with = match setback_since_stream(source, target) {
+        Some(SetbackKind::Replaced) => return true,
+        Some(SetbackKind::Older { offset }) => Some(offset),
+        None => position(source),
+    };
     let keys = |server: &Detector| server.facts.as_ref()?.keys;
-    let positions = || position(source).zip(Some(stored(run, target)?.received?.1));
+    let positions = || returned_with.zip(Some(stored(run, target)?.received?.1));
     let sizes = keys(source).zip(keys(target)).or_else(positions);
     !same_cluster(source, target) || sizes.is_some_and(|(own, of_target)| own < of_target.div_ceil(2))
 }
