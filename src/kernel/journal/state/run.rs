@@ -111,6 +111,9 @@ pub struct RunLedger {
     /// The guard stops that an operator has overruled.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) accepted: Vec<GuardStop>,
+    /// The time at which an operator last overruled a stop for a loss of writes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) loss_accepted_at: Option<WallTime>,
 }
 
 /// The result of a drill.
@@ -251,6 +254,7 @@ impl RunLedger {
             has_working_fields: true,
             was_stranded: false,
             accepted: Vec::new(),
+            loss_accepted_at: None,
         })
     }
 
@@ -579,8 +583,11 @@ impl RunLedger {
         {
             self.note_answer_of_router(index, outcome);
         }
-        if let JournalEntry::StepUnparked { accepted: true, .. } = entry {
-            self.accepted.extend(self.guard_stop(index));
+        if let JournalEntry::StepUnparked { accepted: true, .. } = entry
+            && let Some(stop) = self.guard_stop(index)
+        {
+            self.accepted.push(stop);
+            self.loss_accepted_at = stop.reason.is_loss().then_some(at).or(self.loss_accepted_at);
         }
         self.stops.retain(|(step, _)| *step != index);
         self.rechecks.retain(|(step, _)| *step != index);

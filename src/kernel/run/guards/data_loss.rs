@@ -96,43 +96,31 @@ impl RunGuards<'_> {
         let was_sent = |step: StepIndex| self.run.steps[step].is_finished() && self.run.steps[step].attempts > 0;
         let has_promoted = self.gate == Gate::AfterPromotion
             || self.run.promotions().any(|step| self.run.is_done(step) || was_sent(step));
-        let objections = self.directed_pairs().filter_map(|sides| match sides.target.role() {
-            // Without log positions, only the plan's own steps can wait for the last write.
-            _ if self.run.is_switchover() && sides.target.received.is_none() => None,
-            Some(Role::Primary) if has_promoted => self.after_promotion(sides),
-            _ => self.before_promotion(sides, context),
+        let objections = self.directed_pairs().filter_map(|sides| {
+            let objection = match sides.target.role() {
+                // Without log positions, only the plan's own steps can wait for the last write.
+                _ if self.run.is_switchover() && sides.target.received.is_none() => None,
+                Some(Role::Primary) if has_promoted => self.after_promotion(sides),
+                _ => self.before_promotion(sides, context),
+            }?;
+            let source = sides.source.filter(|source| source.health() == Some(Health::Up));
+            Some(Objection { last_return: source.map(Detector::since), ..objection })
         });
         let open = objections.chain(self.loss_of_members(context)).filter(|objection| !self.is_accepted(objection));
-        let objection = self.for_all_databases(open.collect())?;
+        let objection = for_all_databases(open.collect())?;
         (objection.stop.reason != StopReason::StrandedWrites || !self.have_databases_left()).then_some(objection)
     }
 
-    /// Joins the first objection with those of the other databases that have the same reason. Its approval overrules them all,
-    /// so it must show them all, and record the largest loss (right.toml: "a stop shows the loss of every database").
-    fn for_all_databases(&self, mut objections: Vec<Objection>) -> Option<Objection> {
-        let Objection { stop: GuardStop { reason, .. }, grace, .. } = *objections.first()?;
-        objections.retain(|objection| objection.stop.reason == reason);
-        objections.sort_by_key(|objection| Reverse(objection.stop.loss.map_or(Duration::MAX, HumanDuration::get)));
-        let largest = objections.remove(0);
-        if objections.is_empty() {
-            return Some(largest);
-        }
-        let others = objections.into_iter().map(|other| other.hazard).collect();
-        let sources = self.directed_pairs().filter_map(|sides| sides.source);
-        Some(Objection {
-            stop: largest.stop,
-            hazard: Hazard::InSeveralDatabases { largest: Box::new(largest.hazard), others },
-            grace,
-            last_return: sources.filter(|source| source.health() == Some(Health::Up)).map(Detector::since).max(),
-        })
-    }
-
-    /// True if a standby has lost data after an operator was shown an amount. That approval was for a smaller loss.
+    /// True if an operator who has overruled this reason cannot have been shown this loss: a standby has lost its data since, or
+    /// one of several old primaries has returned since with writes of its own.
     pub(super) fn exceeds_approval(&self, objection: &Objection) -> bool {
-        let mut approved = self.run.accepted.iter().filter(|stop| stop.reason == StopReason::DataLoss);
-        (objection.stop.reason, objection.stop.loss) == (StopReason::DataLoss, None)
-            && approved.all(|stop| stop.loss.is_some())
-            && self.directed_pairs().any(|sides| sides.has_regressed())
+        let GuardStop { reason, loss, .. } = objection.stop;
+        let was_amount = self.run.accepted.iter().filter(|stop| stop.reason == reason).all(|stop| stop.loss.is_some());
+        let is_emptied = (reason, loss) == (StopReason::DataLoss, None)
+            && was_amount
+            && self.directed_pairs().any(|sides| sides.has_regressed());
+        let has_returned = |at: WallTime| objection.last_return > Some(self.now.mono_of(at));
+        is_emptied || (self.scenario.replication.len() > 1 && self.run.loss_accepted_at.is_some_and(has_returned))
     }
 
     /// True if another member that uses all of this service's databases has sent its clients to the target.
@@ -503,6 +491,20 @@ impl RunGuards<'_> {
         let target = self.directed_pairs().find(is_unread)?.pair.standby.clone();
         Some(self.new_objection(StopReason::TargetDown, Hazard::TargetUnread { target }))
     }
+}
+
+/// Joins the first objection with those of the other databases that have the same reason. Its approval overrules them all, so
+/// it must show them all, and record the largest loss (right.toml: "a stop shows the loss of every database").
+fn for_all_databases(mut objections: Vec<Objection>) -> Option<Objection> {
+    let Objection { stop: GuardStop { reason, .. }, grace, .. } = *objections.first()?;
+    objections.retain(|objection| objection.stop.reason == reason);
+    objections.sort_by_key(|objection| Reverse(objection.stop.loss.map_or(Duration::MAX, HumanDuration::get)));
+    let last_return = objections.iter().filter_map(|objection| objection.last_return).max();
+    let Objection { stop, hazard, .. } = objections.remove(0);
+    let others: Vec<Hazard> = objections.into_iter().map(|other| other.hazard).collect();
+    let hazard =
+        if others.is_empty() { hazard } else { Hazard::InSeveralDatabases { largest: Box::new(hazard), others } };
+    Some(Objection { stop, hazard, grace, last_return })
 }
 
 /// The progress of a target that replicates from a live source.

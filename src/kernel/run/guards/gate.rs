@@ -21,7 +21,7 @@ use crate::run::state::driver::{Driver, PendingChange};
 use crate::run::steps::end::{cancel_instead_of_stop, resume_step, unpark};
 use crate::run::title::step_title;
 use crate::wording::RunFact;
-use crate::wording::hazards::{Dilemma, MissingEvidence};
+use crate::wording::hazards::{Dilemma, Hazard, MissingEvidence};
 use crate::wording::stops::Resumption;
 
 /// Maximum age of an observation that a gate accepts without requesting a new one.
@@ -200,7 +200,8 @@ fn is_worse_than_shown(run: &RunLedger, now: Now, step: StepIndex, objection: &O
         let expected = shown.get().saturating_add(now.wall.since(at)).saturating_add(objection.grace);
         objection.stop.loss.is_none_or(|loss| loss.get() > expected)
     };
-    shown.loss.is_some_and(has_grown) || objection.last_return > Some(now.mono_of(at))
+    let is_for_several = matches!(objection.hazard, Hazard::InSeveralDatabases { .. });
+    shown.loss.is_some_and(has_grown) || (is_for_several && objection.last_return > Some(now.mono_of(at)))
 }
 
 /// Stops the step, and pages with both choices and their costs.
