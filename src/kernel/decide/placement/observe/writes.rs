@@ -297,12 +297,18 @@ impl Meter<'_> {
         }
         let (since, is_exposed) = (self.own_writes_end(run), self.is_exposed());
         let (observations, span) = target.log_history.writes_since(since);
+        // After a restart of the daemon, it takes a few observations to see that somebody writes there.
+        let is_recent = |first: MonoTime| self.now.mono.since(first) < target.settings.max_age.get().saturating_mul(2);
+        let is_newly_watched = target.replica_at.is_none()
+            && (target.attempted_at().is_none()
+                || target.log_history.first_observed().is_some_and(|first| first > since && is_recent(first)));
         match observations {
             _ if is_exposed && (!target.has_current_facts(self.now.mono) || target.log_history.is_empty()) => {
                 Amount::Unknown
             }
             STEADY_WRITES.. => Amount::UpTo(span),
             1.. if is_exposed && run.promotions().all(|step| run.is_done(step)) => Amount::UpTo(span),
+            _ if is_newly_watched => Amount::Unknown,
             _ => Amount::None,
         }
     }
