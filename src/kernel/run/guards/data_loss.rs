@@ -103,7 +103,8 @@ impl RunGuards<'_> {
                 Some(Role::Primary) if has_promoted => self.after_promotion(sides),
                 _ => self.before_promotion(sides, context),
             }?;
-            let source = sides.source.filter(|source| source.health() == Some(Health::Up));
+            // After a restart of the daemon, every server is newly up. Only one that was seen to fail has returned.
+            let source = sides.source.filter(|source| source.health() == Some(Health::Up) && source.last_bad.is_some());
             Some(Objection { last_return: source.map(Detector::since), ..objection })
         });
         let open = objections.chain(self.loss_of_members(context)).filter(|objection| !self.is_accepted(objection));
@@ -119,8 +120,9 @@ impl RunGuards<'_> {
         let is_emptied = (reason, loss) == (StopReason::DataLoss, None)
             && was_amount
             && self.directed_pairs().any(|sides| sides.has_regressed());
-        let has_returned = |at: WallTime| objection.last_return > Some(self.now.mono_of(at));
-        is_emptied || (self.scenario.replication.len() > 1 && self.run.loss_accepted_at.is_some_and(has_returned))
+        let has_returned = self.scenario.replication.len() > 1
+            && self.run.loss_accepted_at.is_some_and(|at| objection.last_return > Some(self.now.mono_of(at)));
+        is_emptied || has_returned
     }
 
     /// True if another member that uses all of this service's databases has sent its clients to the target.

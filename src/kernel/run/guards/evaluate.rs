@@ -48,7 +48,7 @@ pub(crate) struct Objection {
     pub(crate) hazard: Hazard,
     /// The time that the objection must last before the run stops.
     pub(crate) grace: Duration,
-    /// For a loss of writes: the time at which the last of the old primaries that have them was found up.
+    /// For a loss of writes: the time at which the last of the old primaries that have them came back.
     pub(crate) last_return: Option<MonoTime>,
 }
 
