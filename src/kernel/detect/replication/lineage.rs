@@ -144,8 +144,7 @@ pub(crate) fn may_have_returned_with_less(old: &Detector, promoted: &Detector) -
         // A Redis server with a new history has loaded a snapshot of unknown age.
         None => {
             let followed = promoted.received.as_ref().and_then(|received| received.history.as_deref());
-            old.facts.as_ref().is_some_and(|facts| facts.keys.is_some())
-                && followed.is_some_and(|followed| Some(followed) != old.log_history.history())
+            old.has_keys() && followed.is_some_and(|followed| Some(followed) != old.log_history.history())
         }
     }
 }
@@ -162,8 +161,7 @@ pub(crate) fn has_lost_log_of(primary: &Detector, standby: &Detector) -> bool {
         return offset < received.proven();
     }
     // A Redis server with a new history may count from zero.
-    let has_keys = primary.facts.as_ref().is_some_and(|facts| facts.keys.is_some());
-    let is_comparable = !has_keys || received.history.as_deref() == primary.log_history.history();
+    let is_comparable = !primary.has_keys() || received.history.as_deref() == primary.log_history.history();
     // One that is ahead and streams has writes of its own, unless the primary was seen to go backwards: a MariaDB
     // replica streams from an empty server.
     let is_detached = standby.facts.as_ref().is_some_and(|facts| facts.streaming == Some(false));
@@ -172,6 +170,11 @@ pub(crate) fn has_lost_log_of(primary: &Detector, standby: &Detector) -> bool {
 }
 
 impl Detector {
+    /// True for a store of keys, such as Redis.
+    pub(crate) fn has_keys(&self) -> bool {
+        self.facts.as_ref().is_some_and(|facts| facts.keys.is_some())
+    }
+
     /// Restates a difference of this server's offsets, given as bytes, in the unit that the server reports.
     pub(crate) fn in_own_unit(&self, writes: Writes) -> Writes {
         match self.facts.as_ref().map(|facts| facts.offset_unit) {

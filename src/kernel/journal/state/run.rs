@@ -587,7 +587,9 @@ impl RunLedger {
             && let Some(stop) = self.guard_stop(index)
         {
             self.accepted.push(stop);
-            self.loss_accepted_at = stop.reason.is_loss().then_some(at).or(self.loss_accepted_at);
+            if stop.reason.is_loss() {
+                self.loss_accepted_at = Some(at);
+            }
         }
         self.stops.retain(|(step, _)| *step != index);
         self.rechecks.retain(|(step, _)| *step != index);

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use crate::decide::context::{DecideContext, Inputs};
-use crate::decide::placement::observe::left_behind::has_source_lost_data_in_move;
-use crate::decide::placement::observe::servers::{Observed, has_keys, is_empty};
+use crate::decide::placement::observe::servers::{Observed, is_empty};
+use crate::decide::placement::observe::source_data::has_source_lost_data_in_move;
 use crate::decide::placement::service_state::{Data, Database};
 use crate::decide::regions::stored::Direction;
 use crate::detect::detector::Detector;
@@ -118,9 +118,9 @@ pub(crate) enum LostData {
 /// The direction's `to` must be a fuller copy.
 pub(crate) fn lost_data(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> LostData {
     let (lost, count) = (sources_with_lost_data(inputs, now, direction), direction.scenario.replication.len());
-    if count == 1 || lost.len() == count || !lost.iter().copied().all(has_keys) {
+    if count == 1 || lost.len() == count || !lost.iter().copied().all(Detector::has_keys) {
         LostData::OfMainDatabase
-    } else if lost.is_empty() || Observed::new(inputs, now, direction).sources().all(has_keys) {
+    } else if lost.is_empty() || Observed::new(inputs, now, direction).sources().all(Detector::has_keys) {
         LostData::Unclear
     } else {
         LostData::OfCache

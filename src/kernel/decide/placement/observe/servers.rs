@@ -295,8 +295,3 @@ pub(super) fn streams_from(source: &Detector, standby: &Detector) -> bool {
 pub(super) fn is_empty(detector: &Detector) -> bool {
     detector.facts.as_ref().is_some_and(|facts| facts.keys == Some(0))
 }
-
-/// True for a store of keys, such as Redis.
-pub(super) fn has_keys(server: &Detector) -> bool {
-    server.facts.as_ref().is_some_and(|facts| facts.keys.is_some())
-}

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::placement::amount::Amount;
-use crate::decide::placement::observe::left_behind::may_have_less;
 use crate::decide::placement::observe::progress::{progress, unit_left_at};
 use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::source_data::may_have_less;
 use crate::decide::placement::observe::standing::is_move_disputed;
 use crate::decide::placement::service_state::{Data, Database, Region, Replication, Succession, Traffic, Writes};
 use crate::decide::regions::parts::scenario_of_run;

@@ -4,7 +4,7 @@
 //! the old side is the way back, and going back overwrites the target.
 
 use crate::decide::context::Inputs;
-use crate::decide::placement::observe::servers::{Observed, has_keys, is_empty};
+use crate::decide::placement::observe::servers::{Observed, is_empty};
 use crate::decide::regions::stored::Direction;
 use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::{may_have_returned_with_less, same_cluster, setback_since_stream};
@@ -23,7 +23,7 @@ pub(super) fn has_source_lost_data_in_move(inputs: Inputs<'_>, now: Now, directi
     let has_lost_data = |(source, target): (&Detector, &Detector)| {
         // Any restart of Redis begins a new history, and may count from zero although it has kept everything. Its keys show
         // a loss, and so does the position of an older snapshot.
-        let is_proved = !has_keys(source)
+        let is_proved = !source.has_keys()
             || has_lost_most(run, source, target)
             || (position(source) > Some(0) && is_below_start(run, source, target));
         let has_less = !same_cluster(source, target) || (may_have_less(run, source, target) && is_proved);
@@ -39,7 +39,7 @@ pub(super) fn has_source_kept_most(inputs: Inputs<'_>, now: Now, direction: Dire
     let Some(run) = direction.active_move(inputs.ledger) else { return false };
     let observed = Observed::new(inputs, now, direction);
     let has_kept_most = |(source, target): (&Detector, &Detector)| !has_lost_most(run, source, target);
-    if observed.sources().all(has_keys) {
+    if observed.sources().all(Detector::has_keys) {
         observed.pairs().any(has_kept_most)
     } else {
         main_databases(observed).all(has_kept_most)
@@ -73,8 +73,8 @@ fn has_lost_most(run: &RunLedger, source: &Detector, target: &Detector) -> bool 
 
 /// Leaves out a store of keys beside a relational database. A cache that restarts empty must not take away the way back.
 fn main_databases<'a>(observed: Observed<'a>) -> impl Iterator<Item = (&'a Detector, &'a Detector)> {
-    let has_only_keys = observed.sources().all(has_keys);
-    observed.pairs().filter(move |(source, _)| has_only_keys || !has_keys(source))
+    let has_only_keys = observed.sources().all(Detector::has_keys);
+    observed.pairs().filter(move |(source, _)| has_only_keys || !source.has_keys())
 }
 
 fn stored<'a>(run: &'a RunLedger, target: &Detector) -> Option<&'a ReplicationEvidence> {
