@@ -205,18 +205,19 @@ fn service_whose_primary_is_read_only_is_not_called_up() {
 
 #[test]
 fn no_time_is_promised_while_a_step_keeps_failing() {
-    let page = |failing_for: u64| {
+    let page = |detail: &str| {
         let mut status = sample::failing_over();
         for run in status.run.iter_mut().chain(&mut status.runs) {
             run.steps.truncate(1);
             let step = &mut run.steps[0];
-            (step.state, step.started, step.ended) = (StepStateView::Waiting, Some(ago(failing_for)), None);
-            step.detail = "a password is required".into();
+            (step.state, step.started, step.ended) = (StepStateView::Waiting, Some(ago(70)), None);
+            step.detail = detail.into();
         }
         text(&view(status, Role::Viewer))
     };
-    assert_in_order(&page(50), &["All back", "in about"]);
-    assert_in_order(&page(70), &["All back Not known", "has not succeeded in 1 min 10 s: a password is required"]);
+    assert_in_order(&page("a password is required"), &["All back", "in about"]);
+    let held_up = page(&kernel::report::view::StepView::detail_of_holdup("a password is required"));
+    assert_in_order(&held_up, &["All back Not known", "has not succeeded in 1 min 10 s: a password is required"]);
 }
 
 #[test]

@@ -20,8 +20,9 @@ pub fn describe_outage(service: &ServiceStatus<'_>, now: WallTime) -> Option<Str
 #[doc(hidden)]
 pub fn describe_holdup(step: &StepView, now: WallTime) -> String {
     let length = format_whole_seconds(now.since(step.started.unwrap_or(now)));
-    let separator = if step.detail.is_empty() { "" } else { ": " };
-    format!("step {} has not succeeded in {length}{separator}{}", step.name, step.detail)
+    let reason = step.reason_for_holdup().unwrap_or_default();
+    let separator = if reason.is_empty() { "" } else { ": " };
+    format!("step {} has not succeeded in {length}{separator}{reason}", step.name)
 }
 
 /// Says why a move starts no step, as the predicate of a sentence.

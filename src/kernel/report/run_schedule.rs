@@ -1,14 +1,10 @@
 //! The planned, actual and expected times of a run's steps.
 
 use std::collections::{HashMap, HashSet};
-use std::time::Duration;
 
 use crate::model::{StepName, WallTime};
 use crate::report::part_names::is_for_former_region;
 use crate::report::view::{RunView, StepStateView, StepView};
-
-/// The time for which a step may fail, or overrun its estimate, before it holds the recovery up.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A start and an end.
 #[doc(hidden)]
@@ -67,24 +63,18 @@ impl Suspension {
 /// is promised.
 pub(crate) enum Holdup<'a> {
     Suspension(Suspension),
-    /// It has only met errors for a minute, or has overrun its estimate by as much.
+    /// The daemon has marked it, by the rule in `run::holdup`.
     Step(&'a StepView),
 }
 
-pub(crate) fn holdup(run: &RunView, of_daemon: Option<Suspension>, now: WallTime) -> Option<Holdup<'_>> {
+pub(crate) fn holdup(run: &RunView, of_daemon: Option<Suspension>) -> Option<Holdup<'_>> {
     if run.ended.is_some() || run.recovered.is_some() {
         return None;
     }
     if let Some(suspension) = of_daemon.or(run.paused_by.as_ref().map(|_| Suspension::RunPaused)) {
         return Some(Holdup::Suspension(suspension));
     }
-    let holds = |step: &&StepView| {
-        let Some(started) = step.started.filter(|_| !step.state.is_terminal()) else { return false };
-        // While a step verifies, its detail is progress. Before that, it is the last error.
-        let is_failing = step.state != StepStateView::Verifying && !step.detail.is_empty();
-        now.since(started) >= if is_failing { PATIENCE } else { step.estimate.get() + PATIENCE }
-    };
-    run.steps.iter().find(holds).map(Holdup::Step)
+    run.steps.iter().find(|step| step.reason_for_holdup().is_some()).map(Holdup::Step)
 }
 
 /// Orders steps as declared, but never before a dependency, so that the point of no return divides the list.

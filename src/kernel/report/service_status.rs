@@ -179,7 +179,7 @@ impl<'a> ServiceStatuses<'a> {
         for (service, run) in this.all.iter_mut().zip(runs) {
             service.follow_run(run);
             service.outage = service.outage.or_else(|| service.outage_without_incident(run));
-            service.activity = service.find_activity(run, suspension, now);
+            service.activity = service.find_activity(run, suspension);
             service.expected_back = service.predict(status.at, now);
         }
         this
@@ -293,11 +293,11 @@ impl<'a> ServiceStatus<'a> {
         self.is_down() && (self.conflict_of_outage().is_none() || !run.planned)
     }
 
-    fn find_activity(&self, run: Option<&'a RunView>, suspension: Option<Suspension>, now: WallTime) -> Activity<'a> {
+    fn find_activity(&self, run: Option<&'a RunView>, suspension: Option<Suspension>) -> Activity<'a> {
         let is_switching = self.placement.is_some_and(|placement| placement.switching_to.is_some());
         match run {
             Some(run) if is_stopped(run) => Activity::Stopped(run),
-            Some(run) if self.is_failing_over(run) || is_switching => match holdup(run, suspension, now) {
+            Some(run) if self.is_failing_over(run) || is_switching => match holdup(run, suspension) {
                 Some(Holdup::Suspension(suspension)) => Activity::Suspended(run, suspension),
                 Some(Holdup::Step(step)) => Activity::HeldUp(run, step),
                 None => Activity::Moving(run),

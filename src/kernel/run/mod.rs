@@ -9,6 +9,7 @@ pub mod drills;
 pub(crate) mod drive;
 pub(crate) mod finish;
 pub(crate) mod guards;
+pub(crate) mod holdup;
 pub(crate) mod move_check;
 pub(crate) mod one_way;
 mod overdue;

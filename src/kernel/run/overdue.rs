@@ -5,26 +5,23 @@ use std::time::Duration;
 use crate::decide::context::Inputs;
 use crate::decide::placement::advice::alternatives;
 use crate::decide::placement::alert_state::{Deadline, Delay, Pace};
-use crate::decide::placement::observe::held_up::{failure_of_probe, overrun_time};
+use crate::decide::placement::observe::held_up::overrun_time;
 use crate::decide::regions::stored::{active_directions, open_incident};
 use crate::journal::queries::is_paused;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;
-use crate::model::{
-    AdjustmentKind, Applied, Cause, EffectKind, Importance, MonoTime, NoticeKind, Now, Purpose, Step, WallTime, Work,
-};
+use crate::model::{Importance, MonoTime, NoticeKind, Now, Purpose, WallTime, Work};
 use crate::notify::context::Emitter;
 use crate::plan::backup::BackupPlan;
 use crate::plan::critical_path;
-use crate::plan::moves::effect;
-use crate::report::run_schedule::PATIENCE;
 use crate::run::context::RunContext;
+use crate::run::holdup::{Holdup, HoldupCause, PATIENCE, failure_of_check, holdup, is_paged_by_placement};
 use crate::run::state::activity::ActivityState;
 use crate::run::state::driver::Driver;
 use crate::run::steps::delegate::Barriers;
 use crate::run::steps::end::stop_of;
-use crate::run::steps::retry::{accompanies_recovery, is_optional};
+use crate::run::steps::retry::accompanies_recovery;
 use crate::run::title::step_title;
 use crate::wording::advice::{Advice, Suggestion};
 use crate::wording::{Headline, Lateness, RunFact, SlowStep, StepTitle};
@@ -39,12 +36,6 @@ pub(crate) struct Timing {
     pub(crate) delay: Delay,
     /// The time at which the delay may change without new events.
     wake: Option<MonoTime>,
-}
-
-/// True if the run's delay is a part of the alert state of a service with several regions, which has one rule for its pages.
-pub(crate) fn is_paged_by_placement(inputs: Inputs<'_>, run: &RunLedger) -> bool {
-    let scenario = inputs.decider.scenario(&run.scenario);
-    !inputs.status.is_standalone() && scenario.is_some_and(|own| own.regions.is_some() && own.service == run.service)
 }
 
 /// Times a run, and pages about any other than those.
@@ -92,7 +83,7 @@ pub(crate) fn timing(cx: &RunContext<'_>, now: Now, driver: &Driver) -> Option<T
         Duration::ZERO => (Deadline::Passed, None),
         left => (Deadline::Ahead, Some(now.mono + left)),
     };
-    let failing = first_failing(cx.inputs(), now, run, driver);
+    let failing = first_holdup(cx.inputs(), now, run, driver);
     let is_paused = is_paused(cx.journal.ledger(), &run.id);
     let holding = failing.filter(|(at, _)| *at <= now.mono && !is_paused);
     let slowest = match is_paused {
@@ -223,59 +214,17 @@ pub(crate) fn lateness_subject(
     RunFact::Late { lateness, step, advice: &advice, stop: stop.as_ref() }.of(&run.id)
 }
 
-/// Returns the step that has met only errors for the longest, and the time from which that holds the recovery up. Such an
-/// error usually needs a person, so the page does not wait until the RTO is at risk.
+/// Returns the first holdup that pages, with its time.
 ///
-/// A step may also hang without an error: a job that never ends, a change that never shows, an application that does not
-/// come up. For those, the minute begins at the end of the estimate, and again with each report of progress. A hand-written
-/// plan is timed so only at its health checks, because nothing says how long its actions usually take.
-fn first_failing(inputs: Inputs<'_>, now: Now, run: &RunLedger, driver: &Driver) -> Option<(MonoTime, StepIndex)> {
-    let failing = |index: StepIndex| {
-        let (step, activity) = (&run.plan.steps[index], &driver.steps[index]);
-        let is_unaccepted = matches!(
-            run.steps[index].state,
-            StepState::Pending
-                | StepState::Intended
-                | StepState::Applied(Applied::Refused { .. } | Applied::Unknown { .. })
-        );
-        let has_only_errors = is_unaccepted && activity.last_error.is_some() && activity.progressed.is_none();
-        let is_needed = !may_fail_in_silence(inputs, run, step) && !step.terms.post_recovery;
-        let started = activity.started.filter(|_| is_needed && !activity.has_resumed)?;
-        let waiting_since = match &run.steps[index].state {
-            _ if failure_of_check(inputs, run, driver, index).is_some() => Some(started),
-            _ if has_only_errors || !is_paged_by_placement(inputs, run) => None,
-            // Its call may have waited for its turn under a rate limit.
-            StepState::Applied(Applied::Accepted { .. }) => {
-                Some(run.steps[index].changed.map_or(started, |at| now.mono_of(at).max(started)))
-            }
-            // Any other call times out, and is then an error.
-            StepState::Intended if step.work.action().is_some_and(|spec| spec.works) => Some(started),
-            _ => None,
-        };
-        if let Some(since) = waiting_since {
-            let estimate = inputs.ledger.expected_time(&run.plan.name, step);
-            let overdue_at = since + overrun_time(inputs, run, index).max(estimate + PATIENCE);
-            return Some((overdue_at.max(activity.progressed.unwrap_or(since) + PATIENCE), index));
-        }
-        has_only_errors.then(|| (started + PATIENCE, index))
+/// A step that has stopped and resumed has paged already. Nothing says how long the actions of a hand-written plan usually
+/// take, so one that only hangs is left to the RTO.
+fn first_holdup(inputs: Inputs<'_>, now: Now, run: &RunLedger, driver: &Driver) -> Option<(MonoTime, StepIndex)> {
+    let pages_from = |index: StepIndex| {
+        let Holdup { from, cause } = holdup(inputs, now, run, driver, index)?;
+        let is_timed = cause != HoldupCause::Hanging || is_paged_by_placement(inputs, run);
+        (is_timed && !driver.steps[index].has_resumed).then_some((from, index))
     };
-    run.step_indexes().filter_map(failing).min()
-}
-
-/// An optional fence or stop is expected to fail in a region that is lost. The clients of a service with several regions
-/// wait for any other optional step until it times out. A hand-written plan does not say which steps are for a lost region.
-fn may_fail_in_silence(inputs: Inputs<'_>, run: &RunLedger, step: &Step) -> bool {
-    let is_for_old_side = effect(step) == Some(EffectKind::Fence)
-        || step.terms.adjustment().is_some_and(|own| own.change == AdjustmentKind::Stop);
-    is_optional(step) && (is_for_old_side || !is_paged_by_placement(inputs, run))
-}
-
-/// Returns the reason that the probe is not up, for a step that waits for it.
-fn failure_of_check<'a>(inputs: Inputs<'a>, run: &RunLedger, driver: &Driver, index: StepIndex) -> Option<&'a Cause> {
-    match (&run.plan.steps[index].work, &driver.steps[index].state) {
-        (Work::VerifyProbe { probe, .. }, ActivityState::Holding { .. }) => failure_of_probe(inputs, probe),
-        _ => None,
-    }
+    run.step_indexes().filter_map(pages_from).min()
 }
 
 /// Returns the time and index of the running step that overruns first. Steps that wait for an operator have already

@@ -11,7 +11,7 @@ use crate::decide::placement::observe::held_up::open_steps;
 use crate::journal::state::run::RunLedger;
 use crate::model::time_format::format_clock;
 use crate::model::{MonoTime, Notice, RegionName, RouteName, RunId, Severity, StepName};
-use crate::report::run_schedule::PATIENCE;
+use crate::run::holdup::PATIENCE;
 use crate::wording::Addition;
 
 #[derive(Debug, Default)]

@@ -88,7 +88,7 @@ fn with_forecast(inputs: Inputs<'_>, runs: &Runs, now: Now, mut view: EventView)
             MemberState::Moving => inputs
                 .ledger
                 .newest_run_of(incident)
-                .is_none_or(|run| holdup(&run_view(inputs.ledger, runs, now, run), suspension, now.wall).is_none()),
+                .is_none_or(|run| holdup(&run_view(inputs, runs, now, run), suspension).is_none()),
             MemberState::Down | MemberState::Asked | MemberState::Approved => {
                 let has_turn = after.iter().all(|service| is_predictable.get(service) != Some(&false));
                 acts && has_turn && member.starts.is_none() && blocking_reason(incident).is_none()

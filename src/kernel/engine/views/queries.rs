@@ -221,7 +221,7 @@ impl Engine {
                 scenarios.map(|(index, scenario)| (&scenario.name, index)).collect();
             active.sort_by_cached_key(|run| (run.outage_start + run.rto.get(), severity.get(&run.scenario).copied()));
         }
-        active.into_iter().map(|run| run_view(self.journal.ledger(), &self.runs, now, run)).collect()
+        active.into_iter().map(|run| run_view(self.inputs(), &self.runs, now, run)).collect()
     }
 
     /// Returns all incidents, newest first.
@@ -272,7 +272,7 @@ impl Engine {
     /// Returns one page of runs, newest first.
     pub fn page_of_runs(&self, now: Now, page: &Page) -> Vec<RunView> {
         let runs = paginate(&self.journal.ledger().runs, page);
-        runs.map(|run| run_view(self.journal.ledger(), &self.runs, now, &run)).collect()
+        runs.map(|run| run_view(self.inputs(), &self.runs, now, &run)).collect()
     }
 
     /// Returns the data that an incident report needs in addition to the incident's records.
@@ -298,7 +298,7 @@ impl Engine {
 
     /// Returns the run with this id.
     pub fn run(&self, now: Now, id: &RunId) -> Option<RunView> {
-        self.journal.ledger().runs.get(id).map(|run| run_view(self.journal.ledger(), &self.runs, now, run))
+        self.journal.ledger().runs.get(id).map(|run| run_view(self.inputs(), &self.runs, now, run))
     }
 
     /// Returns the keys of the alerts whose cause lasts or cannot be ruled out. Any other alert that the engine has

@@ -1,19 +1,20 @@
 //! Builds the views of runs and their steps.
 
-use crate::journal::state::ledger::Ledger;
+use crate::decide::context::Inputs;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::text::{output_lines, without_output};
 use crate::model::{Applied, HumanDuration, Now, Phase, StepEnd, Work};
 use crate::report::incident::time_breakdown;
 use crate::report::view::{RunView, StepStateView, StepView};
+use crate::run::holdup::holdup;
 use crate::run::runs::Runs;
 use crate::run::state::activity::{Activity, ActivityState};
 use crate::run::state::driver::Driver;
 use crate::run::state::precheck::Precheck;
 use crate::wording::views::{StepDetail, StepTarget};
 
-pub(crate) fn run_view(ledger: &Ledger, runs: &Runs, now: Now, run: &RunLedger) -> RunView {
+pub(crate) fn run_view(inputs: Inputs<'_>, runs: &Runs, now: Now, run: &RunLedger) -> RunView {
     let driver = if run.ended.is_none() { runs.driver(&run.id) } else { None };
     RunView {
         id: run.id.clone(),
@@ -39,7 +40,7 @@ pub(crate) fn run_view(ledger: &Ledger, runs: &Runs, now: Now, run: &RunLedger) 
         point_of_no_return: run.plan.point_of_no_return.clone(),
         past_no_return: run.past_no_return() || driver.is_some_and(|driver| driver.observed_past_no_return(run)),
         last_look: driver.is_some_and(|driver| matches!(driver.precheck, Precheck::Running(_))),
-        steps: run.step_indexes().map(|index| step_view(ledger, driver, now, run, index)).collect(),
+        steps: run.step_indexes().map(|index| step_view(inputs, driver, now, run, index)).collect(),
         split: time_breakdown(run, run.opened, now.wall),
         drill_on: run.drill().map(|terms| terms.target.clone()),
         verdict: run.judged.as_ref().map(|result| result.verdict.clone()),
@@ -47,8 +48,8 @@ pub(crate) fn run_view(ledger: &Ledger, runs: &Runs, now: Now, run: &RunLedger) 
     }
 }
 
-fn step_view(ledger: &Ledger, driver: Option<&Driver>, now: Now, run: &RunLedger, index: StepIndex) -> StepView {
-    let (step, recorded) = (&run.plan.steps[index], &run.steps[index]);
+fn step_view(inputs: Inputs<'_>, driver: Option<&Driver>, now: Now, run: &RunLedger, index: StepIndex) -> StepView {
+    let (ledger, step, recorded) = (inputs.ledger, &run.plan.steps[index], &run.steps[index]);
     let activity = driver.map(|driver| &driver.steps[index]);
     let (state, detail) = match &recorded.state {
         StepState::Ended(StepEnd::Done { evidence, already: true, .. }) => {
@@ -104,6 +105,8 @@ fn step_view(ledger: &Ledger, driver: Option<&Driver>, now: Now, run: &RunLedger
         Work::VerifyProbe { probe, hold } if hold.get().is_zero() => probe.to_string(),
         Work::VerifyProbe { probe, hold } => StepTarget::SteadyProbe { probe, hold: *hold }.to_string(),
     };
+    let holdup = driver.and_then(|driver| holdup(inputs, now, run, driver, index));
+    let holds_up = holdup.is_some_and(|holdup| holdup.from <= now.mono);
     StepView {
         name: step.name.clone(),
         kind: step.work.kind().to_string(),
@@ -115,7 +118,10 @@ fn step_view(ledger: &Ledger, driver: Option<&Driver>, now: Now, run: &RunLedger
         ended: if state.is_terminal() { recorded.changed } else { None },
         took: recorded.took.map(HumanDuration),
         estimate: HumanDuration(ledger.expected_time(&run.plan.name, step)),
-        detail: without_output(&detail).to_owned(),
+        detail: match without_output(&detail) {
+            reason if holds_up => StepView::detail_of_holdup(reason),
+            detail => detail.to_owned(),
+        },
         output: output_lines(&detail),
         stopped_by: run.guard_stop(index).map(|stop| stop.reason),
     }

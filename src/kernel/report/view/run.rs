@@ -118,6 +118,22 @@ pub struct StepView {
     pub stopped_by: Option<StopReason>,
 }
 
+impl StepView {
+    /// What begins the `detail` of a step that holds its run up. This type is released, and cannot get a field for that.
+    const HELD_UP: &str = "held up";
+
+    #[doc(hidden)]
+    pub fn detail_of_holdup(reason: &str) -> String {
+        if reason.is_empty() { Self::HELD_UP.to_owned() } else { format!("{}: {reason}", Self::HELD_UP) }
+    }
+
+    /// Returns the rest of `detail`, if the step holds its run up.
+    pub(crate) fn reason_for_holdup(&self) -> Option<&str> {
+        let rest = self.detail.strip_prefix(Self::HELD_UP).filter(|_| !self.state.is_terminal())?;
+        rest.strip_prefix(": ").or(rest.is_empty().then_some(rest))
+    }
+}
+
 /// The state of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]

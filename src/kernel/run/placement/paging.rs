@@ -29,7 +29,8 @@ use crate::model::{
 use crate::notify::context::Emitter;
 use crate::notify::notices::{build_notice, build_run_notice};
 use crate::run::context::RunContext;
-use crate::run::overdue::{Timing, is_paged_by_placement, lateness_subject, timing};
+use crate::run::holdup::is_paged_by_placement;
+use crate::run::overdue::{Timing, lateness_subject, timing};
 use crate::run::steps::delegate::Barriers;
 use crate::wording::{OutageFact, ServiceFact};
 

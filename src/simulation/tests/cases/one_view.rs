@@ -3,6 +3,7 @@
 use kernel::report::outage_text::describe_outage;
 use kernel::report::service_status::ServiceStatuses;
 
+use super::reminders::patient_case;
 use super::*;
 
 /// Returns the sentence of `failoverd services` about the outage of `shop`.
@@ -126,4 +127,19 @@ fn a_lack_of_protection_is_announced_only_after_the_outage() {
     case.repair_health(A);
     case.expect(60, |case| outage(case).is_none() && announced_reason(case) == case.reason());
     assert!(case.reason().is_some_and(|reason| reason != Reason::RunActive), "{:?}", case.reason());
+}
+
+#[test]
+fn a_view_calls_a_move_held_up_when_its_page_does() {
+    for fault in ["step promote-postgres hangs", "step promote-postgres takes 1h"] {
+        let mut case = patient_case(Setup::default());
+        case.given(fault);
+        case.given("region a is down");
+        let is_held_up =
+            |case: &Case| outage(case).is_some_and(|text| text.contains("is held up: step promote-postgres"));
+        let has_paged = |case: &Case| case.pages("makes no progress") > 0;
+        case.expect(180, |case| is_held_up(case) || has_paged(case));
+        case.run_for(1);
+        assert!(is_held_up(&case) && has_paged(&case) && !promises_a_time(&case), "{fault}\n{}", case.trace());
+    }
 }

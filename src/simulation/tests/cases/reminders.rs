@@ -24,7 +24,7 @@ fn summarized_pages(case: &Case) -> Vec<String> {
 }
 
 /// Returns a case whose steps do not time out before they are late, and whose services do not wait for each other.
-fn patient_case(setup: Setup) -> Case {
+pub(super) fn patient_case(setup: Setup) -> Case {
     let mut case = Case::new(setup);
     case.reload(|settings| {
         settings.services.iter_mut().for_each(|service| service.after.clear());
