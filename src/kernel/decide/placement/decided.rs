@@ -150,6 +150,8 @@ pub(super) struct Progress {
     pub(super) is_routed: OnceLock<bool>,
     /// True if clients or workers of any member may have been sent there.
     pub(super) is_exposed: OnceLock<bool>,
+    /// True while a reprotect of any member overwrites its databases there.
+    pub(super) is_overwritten: OnceLock<bool>,
     /// The members whose clients are sent there again, after the unit has left it.
     pub(super) sent_back: OnceLock<Vec<ServiceName>>,
 }

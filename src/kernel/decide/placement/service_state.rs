@@ -72,7 +72,7 @@ pub(crate) struct Region {
     pub(crate) succession: Succession,
     /// True if the journal says that it has yet to become a standby.
     pub(crate) awaits_rejoin: bool,
-    /// True while a reprotect overwrites its databases, and the active region is there to let that finish.
+    /// True while a reprotect overwrites a database of the unit there, and the active region is there to let that finish.
     pub(crate) is_half_rejoined: bool,
     /// True if a move there was given up during this outage. The same holds for an application that is not seen to
     /// work, if the last move left it.
@@ -378,7 +378,7 @@ impl Region {
 
     /// True if it is ready for a failover within the RPO.
     pub(crate) fn can_take_over(self) -> bool {
-        self.fitness == Fitness::Ready && self.lacks <= Writes::WithinRpo
+        self.fitness == Fitness::Ready && self.lacks <= Writes::WithinRpo && !self.is_half_rejoined
     }
 
     /// True if nothing shows that the region is there.

@@ -208,6 +208,8 @@ fn lose_active_region(member: &mut ServiceState) {
     });
     // Any other run gives way.
     member.run = member.run.filter(|run| matches!(run, Run::Move(_)));
+    // A rejoin ends with its source.
+    member.regions.iter_mut().for_each(|region| region.is_half_rejoined = false);
     if member[ACTIVE].database != Database::Absent {
         member.regions[ACTIVE.0].database = Database::Down;
     }

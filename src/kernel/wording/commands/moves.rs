@@ -64,6 +64,10 @@ pub(crate) enum MoveRefusal<'a> {
         service: &'a ServiceName,
         to: &'a RegionName,
     },
+    BeingOverwritten {
+        service: &'a ServiceName,
+        to: &'a RegionName,
+    },
     DatabaseDown {
         probe: &'a ProbeName,
         to: &'a RegionName,
@@ -153,6 +157,12 @@ impl RefusalFact for MoveRefusal<'_> {
             Self::ForeignDatabase { service, to } => (
                 Guard,
                 format!("the database in {to} is not a copy of that of {service}: it belongs to another cluster"),
+            ),
+            Self::BeingOverwritten { service, to } => (
+                NotNow,
+                format!(
+                    "{service} cannot run in {to} while a reprotect overwrites a database there. Repeat the command when that has ended; `failoverd status` shows its progress"
+                ),
             ),
             Self::DatabaseDown { probe, to, command } => {
                 (Guard, format!("{probe} is down. To run in {to} without that database and its data: {command}"))

@@ -318,6 +318,7 @@ fn move_refusal_examples() -> String {
         },
         LeavesWritesBehind { holder: &"east".into(), chosen: &"west".into(), loss: None, command },
         ForeignDatabase { service, to },
+        BeingOverwritten { service, to },
         DatabaseDown { probe: &"shop-cache-west".into(), to, command },
         ReplacedRunInCall { run },
         ReplacedRunEnding { run },

@@ -8,6 +8,7 @@ use crate::decide::placement::observe::fences::is_target_cut_off;
 use crate::decide::placement::observe::identity::data;
 use crate::decide::placement::observe::lost_primary::has_failed_first;
 use crate::decide::placement::observe::parts::{has_standby_application_failed, machines};
+use crate::decide::placement::observe::progress::progress;
 use crate::decide::placement::observe::servers::{Observed, missing_databases};
 use crate::decide::placement::observe::standing::standing;
 use crate::decide::placement::observe::writers::has_source_taken_writes_since_promotion;
@@ -56,7 +57,7 @@ pub(super) fn observe_region(
         machines: machines(inputs, now, direction, &direction.pair.to),
         fitness: fitness(inputs, now, direction, application),
         awaits_rejoin: direction.pending(inputs.ledger).is_some(),
-        is_half_rejoined: replication != Replication::FromActive && is_being_overwritten(inputs, now, direction),
+        is_half_rejoined: is_being_overwritten(inputs, now, direction),
         was_tried: direction.was_tried(inputs, directions) || is_doubtful,
         has_failed_first: application == Application::Down && has_failed_first(inputs, now, directions, direction),
         is_unlike: is_unlike(&direction) && !database.takes_writes() && !directions.iter().all(is_unlike),
@@ -82,6 +83,9 @@ fn was_lost_in_conflict(inputs: Inputs<'_>, observed: Observed<'_>, direction: D
 }
 
 /// True if a reprotect of any member has begun to overwrite the databases in the direction's `to`, and has its source.
+///
+/// That they replicate proves nothing. A broken link may have returned while the rejoin saves their data, which it then
+/// overwrites (right.toml: "a standby that replicates again is still being rejoined").
 fn is_being_overwritten(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
     let overwrites = |member: Direction<'_>| {
         let Some(run) = member.active_run(inputs.ledger).filter(|run| run.is_reprotect() && !run.is_failing()) else {
@@ -90,11 +94,12 @@ fn is_being_overwritten(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) 
         let is_under_way = |step: StepIndex| {
             run.may_have_changed(step) && !run.is_done(step) && run.plan.steps[step].terms.adjustment().is_none()
         };
-        run.steps_with(EffectKind::Call).any(is_under_way) && Observed::new(inputs, now, member).source().can_serve()
+        !member.scenario.replication.is_empty()
+            && run.steps_with(EffectKind::Call).any(is_under_way)
+            && Observed::new(inputs, now, member).source().can_serve()
     };
-    direction.pending(inputs.ledger).is_some()
-        && !direction.scenario.replication.is_empty()
-        && direction.sharing(inputs.settings, inputs).chain([direction]).any(overwrites)
+    let mut members = direction.sharing(inputs.settings, inputs).chain([direction]);
+    *progress(inputs, now, direction).is_overwritten.get_or_init(|| members.any(overwrites))
 }
 
 /// True if the last move left the direction's `to` because the application of any member had failed there.

@@ -211,6 +211,10 @@ pub(crate) fn check_order(
     if member[region].data == Data::Foreign {
         return Err(Refusal::new(MoveRefusal::ForeignDatabase { service, to: name }));
     }
+    // The end of the reprotect does not stop its copy, which would make the promoted server a standby again.
+    if member[region].is_half_rejoined {
+        return Err(Refusal::new(MoveRefusal::BeingOverwritten { service, to: name }));
+    }
     require_accepted_loss(inputs, now, &assessment, region, allowed_loss)?;
     let missing = missing_databases(inputs, direction);
     if let (Some(probe), None) = (missing.first(), allowed_loss) {
