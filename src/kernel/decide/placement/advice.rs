@@ -18,8 +18,8 @@ use crate::decide::placement::observe::servers::missing_databases;
 use crate::decide::placement::observe::serving::serving;
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::offers::{
-    RetryObjection, Serving, WayToStay, is_stay_contested, needs_comparison, objection_to_retry, offered_choices,
-    way_to_stay,
+    Circumstances, RetryObjection, Serving, WayToStay, is_stay_contested, needs_comparison, objection_to_retry,
+    offered_choices, way_to_stay,
 };
 use crate::decide::placement::service_state::{
     ACTIVE, Database, Fitness, MoveKind, MoveProgress, MoveStage, OutageStage, RegionId, Replication, Router,
@@ -57,7 +57,7 @@ pub(crate) fn choice_views(inputs: Inputs<'_>, now: Now, service: &ServiceName) 
         let command = match offer.remedy {
             Remedy::Reprotect { discard } => Command::Reprotect { service: service.clone(), region: None, discard },
             Remedy::Failover { allowance } => Command::Failover {
-                scenario: format!("{service}@{}", offer.region).as_str().into(),
+                scenario: format!("{}@{}", offer.service, offer.region).as_str().into(),
                 allow_data_loss: allowance.map(HumanDuration),
             },
         };
@@ -87,9 +87,12 @@ pub(crate) fn with_other_choices(
     };
     let offers = offers(inputs, now, &assessment);
     let own = offers.iter().position(|(region, _)| Some(*region) == assessment.target_of(direction));
+    let needs_other_member = own.is_some_and(|own| offers[own].1.service != *direction.service());
     let mut suggestions: Vec<Suggestion> = offers.into_iter().map(|(_, offer)| Suggestion::Choose(offer)).collect();
     // The remedy takes the place of the offer of its region, or else comes first.
-    suggestions.splice(own.map_or(0..0, |own| own..own + 1), remedy);
+    if !needs_other_member {
+        suggestions.splice(own.map_or(0..0, |own| own..own + 1), remedy);
+    }
     Advice(comparison(inputs, now, &assessment).into_iter().chain(suggestions).collect())
 }
 
@@ -336,39 +339,72 @@ fn member_return_offer(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>
 /// Returns the choices that a command carries out, each with its region.
 fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<(RegionId, Offer)> {
     let (member, circumstances) = (&assessment.member, circumstances(inputs, now, assessment));
-    let offer = |Choice { region, obstacle, .. }: Choice| {
-        let caveat = obstacle.map(|obstacle| match obstacle {
-            Obstacle::PartMissing => Caveat::DatabasesDown(missing_databases(inputs, assessment.direction(region))),
-            _ => Caveat::ApplicationNotUp,
-        });
-        let caveat = caveat.or_else(|| {
-            let is_alive =
-                region != ACTIVE && replica_veto(inputs, now, assessment.direction(region).scenario).is_some();
-            is_alive.then(|| Caveat::OldSideGoesOn(assessment.name(ACTIVE).clone()))
-        });
-        // The move's own stop or fence hides the fault for which it was started.
-        let has_failed_before = region == ACTIVE
-            && member.outage.is_some_and(|outage| {
-                outage.stage == OutageStage::Confirmed
-                    && (outage.spares_databases || member[ACTIVE].database == Database::Absent)
-            })
-            && member
-                .current_move()
-                .is_some_and(|current| matches!(current.kind, MoveKind::Failover | MoveKind::Lossless));
-        let caveat = caveat.or(has_failed_before.then_some(Caveat::ApplicationHadFailed));
-        let goal = match (region, member.router) {
-            (ACTIVE, _) => Goal::Stay,
-            (_, Router::LeadsElsewhere) => Goal::MoveAndOverwriteRecord,
-            _ => Goal::Move,
-        };
-        let remedy = match (region, way_to_stay(member, circumstances)) {
-            (ACTIVE, Some(WayToStay::Reprotect { discard })) => Remedy::Reprotect { discard },
-            _ => failover(inputs, now, assessment, region),
-        };
-        let (service, name) = (assessment.service().clone(), assessment.name(region).clone());
-        (region, Offer { service, region: name, goal, caveat, cost: cost_of(inputs, now, assessment, region), remedy })
+    let for_unit = |choice: Choice| {
+        let own = || offer_of(inputs, now, assessment, circumstances, choice);
+        (choice.region, offer_of_member_without_part(inputs, now, assessment, choice).unwrap_or_else(own))
     };
-    offered_choices(member, &assessment.decision, circumstances).into_iter().map(offer).collect()
+    offered_choices(member, &assessment.decision, circumstances).into_iter().map(for_unit).collect()
+}
+
+fn offer_of(
+    inputs: Inputs<'_>,
+    now: Now,
+    assessment: &Assessment<'_>,
+    circumstances: Circumstances,
+    choice: Choice,
+) -> Offer {
+    let (member, Choice { region, obstacle, .. }) = (&assessment.member, choice);
+    let caveat = obstacle.map(|obstacle| match obstacle {
+        Obstacle::PartMissing => Caveat::DatabasesDown(missing_databases(inputs, assessment.direction(region))),
+        _ => Caveat::ApplicationNotUp,
+    });
+    let caveat = caveat.or_else(|| {
+        let is_alive = region != ACTIVE && replica_veto(inputs, now, assessment.direction(region).scenario).is_some();
+        is_alive.then(|| Caveat::OldSideGoesOn(assessment.name(ACTIVE).clone()))
+    });
+    // The move's own stop or fence hides the fault for which it was started.
+    let has_failed_before = region == ACTIVE
+        && member.outage.is_some_and(|outage| {
+            outage.stage == OutageStage::Confirmed
+                && (outage.spares_databases || member[ACTIVE].database == Database::Absent)
+        })
+        && member.current_move().is_some_and(|current| matches!(current.kind, MoveKind::Failover | MoveKind::Lossless));
+    let caveat = caveat.or(has_failed_before.then_some(Caveat::ApplicationHadFailed));
+    let goal = match (region, member.router) {
+        (ACTIVE, _) => Goal::Stay,
+        (_, Router::LeadsElsewhere) => Goal::MoveAndOverwriteRecord,
+        _ => Goal::Move,
+    };
+    let remedy = match (region, way_to_stay(member, circumstances)) {
+        (ACTIVE, Some(WayToStay::Reprotect { discard })) => Remedy::Reprotect { discard },
+        _ => failover(inputs, now, assessment, region),
+    };
+    let (service, name) = (assessment.service().clone(), assessment.name(region).clone());
+    Offer { service, region: name, goal, caveat, cost: cost_of(inputs, now, assessment, region), remedy }
+}
+
+/// Returns another member's offer of the same region, if that one has lost a database there.
+///
+/// Only its own command goes without that database, and takes the rest of the unit along. Any other move would wait for the
+/// promotion, and be given up.
+fn offer_of_member_without_part(
+    inputs: Inputs<'_>,
+    now: Now,
+    assessment: &Assessment<'_>,
+    choice: Choice,
+) -> Option<Offer> {
+    let direction = assessment.direction(choice.region);
+    if choice.region == ACTIVE || !missing_databases(inputs, direction).is_empty() {
+        return None;
+    }
+    let other =
+        direction.members_with_other_databases(inputs).find(|own| !missing_databases(inputs, *own).is_empty())?;
+    let other = assess(inputs.settings, inputs, now, other.service())?;
+    let region = other.member.others().find(|id| *other.name(*id) == direction.pair.to)?;
+    let circumstances = circumstances(inputs, now, &other);
+    let offered = offered_choices(&other.member, &other.decision, circumstances);
+    let choice = offered.into_iter().find(|own| (own.region, own.obstacle) == (region, Some(Obstacle::PartMissing)))?;
+    Some(offer_of(inputs, now, &other, circumstances, choice))
 }
 
 /// Returns whose writes the choice of a region gives up, and how many.
