@@ -366,7 +366,8 @@ impl RunGuards<'_> {
         let loss = self.loss(sides);
         let is_within = loss.as_ref().is_ok_and(|loss| *loss <= self.loss_limit(sides));
         let excess = ExcessLoss { up_to: loss.as_ref().ok().copied(), accepted: self.loss_limit(sides) };
-        if sides.has_regressed() && !is_within && !self.is_overruled(StopReason::Shortfall) {
+        let is_accepted = self.is_overruled(StopReason::Shortfall) || self.accepts_empty_target(sides);
+        if sides.has_regressed() && !is_within && !is_accepted {
             let backup = self.run.restored_backups().min().map(|(taken, _)| taken);
             let hazard = Hazard::Shortfall { target, source, loss: excess, backup };
             return Some(self.new_objection(StopReason::Shortfall, hazard).with_loss(loss.ok()).immediate());
@@ -398,6 +399,14 @@ impl RunGuards<'_> {
             sides.source.is_some_and(|source| may_have_returned_with_less(source, sides.target));
         let hazard = Hazard::StrandedWrites { target, source, loss: excess, writes, may_have_lost_in_restart };
         Some(self.new_objection(StopReason::StrandedWrites, hazard).with_loss(loss.ok()))
+    }
+
+    /// True if the primary had lost its data before the run, the standby had copied that, and an operator has accepted an
+    /// unknown loss all the same. To stop for it again would keep nothing, and the rest of the unit would not wait.
+    fn accepts_empty_target(&self, sides: DirectedPair<'_>) -> bool {
+        let started = self.now.mono_of(self.run.started);
+        let was_empty = |server: &Detector| server.emptied_at.is_some_and(|at| at < started);
+        self.accepts_unknown() && was_empty(sides.target) && sides.source.is_some_and(was_empty)
     }
 
     /// True if this daemon has fenced the old side when it returned during the run. That settled the move: stopping now
