@@ -21,7 +21,7 @@ use crate::run::drills::schedule::run_scheduled_drills;
 use crate::run::drive::{drive, resume_drill};
 use crate::run::one_way::failback::fail_back_when_due;
 use crate::run::pace::set_paces;
-use crate::run::placement::paging::note_other_pages;
+use crate::run::placement::paging::{note_other_pages, withdraw_overtaken_pages};
 use crate::run::placement::schedule::run_scheduled_switchovers;
 use crate::run::resize::supervise::{may_resize_proceed, supervise_resizes};
 use crate::run::schedule::run_scheduled_plans;
@@ -57,6 +57,7 @@ impl Engine {
             drive(&mut self.run_context(), now);
         }
         resume_drill(&mut self.run_context(), now);
+        withdraw_overtaken_pages(&mut self.run_context(), now);
         note_other_pages(&mut self.run_context(), now);
         remind_of_tasks(&mut self.notify_context(), now);
         send_due_notifications(&mut self.notify_context(), now);

@@ -31,6 +31,10 @@ impl Effects {
         })
     }
 
+    pub(crate) fn withdraw_notices(&mut self, is_withdrawn: impl Fn(&Notice) -> bool) {
+        self.0.retain(|effect| !matches!(effect, EngineEffect::Notify(notice) if is_withdrawn(notice)));
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

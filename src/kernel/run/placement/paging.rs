@@ -23,8 +23,8 @@ use crate::decide::regions::stored::{Direction, open_incident, store_roles, wake
 use crate::journal::state::incident::Incident;
 use crate::journal::state::run::RunLedger;
 use crate::model::{
-    Alert, AlertCause, AlertKey, Importance, MonoTime, Notice, NoticeKind, Now, PolicyDecision, ServiceName,
-    ServiceRoles,
+    Alert, AlertCause, AlertKey, Importance, IncidentId, MonoTime, Notice, NoticeKind, Now, PolicyDecision,
+    ServiceName, ServiceRoles,
 };
 use crate::notify::context::Emitter;
 use crate::notify::notices::{build_notice, build_run_notice};
@@ -355,6 +355,19 @@ fn resolve_conflict(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessmen
 fn of_conflict(first: Direction<'_>, notice: Notice, alert: fn(AlertKey) -> Alert) -> Notice {
     let notice = notice.about_scenario(&first.scenario.name, &first.scenario.severity);
     notice.with_alert(alert(AlertKey::new(AlertCause::Conflict, first.service())))
+}
+
+/// Takes back the pages about a blocked failover that another member has started in the same evaluation. Their commands would
+/// be refused.
+pub(crate) fn withdraw_overtaken_pages(cx: &mut RunContext<'_>, now: Now) {
+    let ledger = cx.journal.ledger();
+    let has_just_started = |incident: &IncidentId| {
+        let run = ledger.incidents.get(incident).and_then(|incident| ledger.runs.get(incident.run.as_ref()?));
+        run.is_some_and(|run| run.started == now.wall && run.ended.is_none() && ledger.lead_of(run).is_some())
+    };
+    cx.effects.withdraw_notices(|notice| {
+        notice.kind == NoticeKind::Holding && notice.incident.as_ref().is_some_and(has_just_started)
+    });
 }
 
 /// Counts the pages that guards, requests and runs have sent in this evaluation as having reported the state.
