@@ -158,9 +158,10 @@ pub(super) fn repair(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>],
     // move wants it to run here, so its start needs no second word.
     let moved_at = inputs.ledger.roles.get(service).and_then(|roles| roles.moved_by.as_ref().and(roles.moved_at));
     let completes_move = moved_at.is_some_and(|at| since <= now.mono_of(at));
-    // A hold shows that the machines have restarted again, so an earlier start counts no longer.
-    let lift = own_runs_after(since).find(|run| run.purpose == Purpose::LiftFence);
-    let since = lift.map_or(since, |run| now.mono_of(run.started));
+    // A hold or a restarted database shows that the machines have restarted again, so an earlier start counts no longer.
+    let lift = own_runs_after(since).find(|run| run.purpose == Purpose::LiftFence).map(|run| now.mono_of(run.started));
+    let restarts = Observed::new(inputs, now, *first).sources().filter_map(|source| source.restarted_at);
+    let since = restarts.chain(lift).fold(since, Ord::max);
     // A start holds the move for as long as a start takes. An application that crashes at each start keeps that run
     // busy until its timeout, and the customers would wait for it beside a healthy standby.
     let is_overdue = |run: &RunLedger| {
