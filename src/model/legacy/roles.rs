@@ -71,6 +71,7 @@ impl From<StoredRoles> for ServiceRoles {
             first_failure: stored.first_failure,
             lagging: Vec::new(),
             shares_server_with: Default::default(),
+            promoted_logs: Vec::new(),
         }
     }
 }

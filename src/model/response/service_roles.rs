@@ -91,6 +91,40 @@ pub struct ServiceRoles {
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     #[doc(hidden)]
     pub shares_server_with: BTreeSet<ServiceName>,
+    /// The logs of the servers that a move has promoted, if it has stalled before it sent the clients there.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[doc(hidden)]
+    pub promoted_logs: Vec<PromotedLog>,
+}
+
+/// Where a server's log stood after its promotion, and the first observations that found new writes.
+#[serde_with::skip_serializing_none]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct PromotedLog {
+    #[doc(hidden)]
+    pub server: ProbeName,
+    /// The move that has promoted it.
+    #[doc(hidden)]
+    pub run: RunId,
+    /// The timeline of the marks.
+    #[doc(hidden)]
+    pub history: Option<String>,
+    #[doc(hidden)]
+    pub marks: Vec<LogMark>,
+}
+
+#[serde_with::skip_serializing_none]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct LogMark {
+    #[doc(hidden)]
+    pub at: WallTime,
+    #[doc(hidden)]
+    pub offset: u64,
+    /// The number of completed transactions.
+    #[doc(hidden)]
+    pub completed: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -136,6 +170,7 @@ impl ServiceRoles {
             first_failure: None,
             lagging: Vec::new(),
             shares_server_with: BTreeSet::new(),
+            promoted_logs: Vec::new(),
         }
     }
 }

@@ -11,7 +11,9 @@ use crate::decide::regions::stored::Direction;
 use crate::detect::detector::Detector;
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::known_gap::restore_gap;
+use crate::journal::queries::has_active_run;
 use crate::journal::state::incident::Incident;
+use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::response::service_roles::FirstFailure;
 use crate::model::{Health, Hold, JournalEntry, Now, PolicyDecision, Role, ScenarioSettings, Verdict, WallTime};
@@ -46,6 +48,7 @@ fn is_renewal_due(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, inc
             Hold::Confirming { .. }
                 | Hold::StartupGrace { .. }
                 | Hold::LowerLayersFirst { .. }
+                | Hold::StandbyUnhealthy { .. }
                 | Hold::AfterService { .. }
                 | Hold::CoolDown { .. }
                 | Hold::FailoverLimit { .. }
@@ -148,11 +151,21 @@ pub(crate) fn restore_replication(cx: &mut DecideContext<'_>, now: Now) {
         restore_gap(cx.monitor, now, evidence);
     }
     for scenario in &settings.scenarios {
-        let incident = cx.journal.ledger().open_incident(&scenario.name);
-        let Some(incident) = incident.filter(|incident| is_recent(now, recorded_at(incident))) else { continue };
-        for evidence in incident.replication.clone() {
-            cx.monitor.restore_pair(now, scenario, &evidence, recorded_at(incident));
+        let Some(incident) = ledger.open_incident(&scenario.name) else { continue };
+        // The evidence follows the primaries only until the run has recovered the service.
+        let is_moving =
+            has_active_run(ledger, incident) && !ledger.newest_run_of(incident).is_some_and(RunLedger::is_recovered);
+        for evidence in &incident.replication {
+            if is_recent(now, recorded_at(incident)) {
+                cx.monitor.restore_pair(now, scenario, evidence, recorded_at(incident));
+            }
+            if is_moving {
+                cx.monitor.restore_failure(now, scenario, evidence);
+            }
         }
+    }
+    for log in ledger.roles.values().flat_map(|roles| &roles.promoted_logs).filter(|log| ledger.is_active(&log.run)) {
+        cx.monitor.restore_log(now, log);
     }
     for scenario in &settings.scenarios {
         let Some((pair, roles)) = scenario.regions.as_ref().zip(cx.journal.ledger().roles.get(&scenario.service))

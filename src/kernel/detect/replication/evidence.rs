@@ -2,6 +2,7 @@
 
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::predicted_loss::LastWrites;
+use crate::model::response::service_roles::PromotedLog;
 use crate::model::{ExpectedState, Now, ProbeName, ReplicationEvidence, ScenarioSettings, WallTime};
 
 impl Monitor {
@@ -51,6 +52,24 @@ impl Monitor {
             if let Some(index) = self.index.get(&pair.standby) {
                 self.detectors[*index].pin_lag(trusted_until);
             }
+        }
+    }
+
+    /// Notes that a primary was down when an earlier process last saw it. If it answers now, it has returned meanwhile, and
+    /// an approval from before does not cover its writes.
+    pub(crate) fn restore_failure(&mut self, now: Now, scenario: &ScenarioSettings, evidence: &ReplicationEvidence) {
+        let pair = scenario.replication.iter().find(|pair| pair.standby == evidence.standby);
+        let primary = pair.and_then(|pair| self.index.get(pair.primary.as_ref()?));
+        if let (Some(since), Some(index)) = (evidence.down_since, primary) {
+            self.detectors[*index].last_bad.get_or_insert(now.mono_of(since).min(now.mono));
+        }
+    }
+
+    /// Takes over what an earlier process saw of a promoted server's log, unless this one has watched it too.
+    pub(crate) fn restore_log(&mut self, now: Now, log: &PromotedLog) {
+        let Some(index) = self.index.get(&log.server) else { return };
+        if self.detectors[*index].log_history.is_empty() {
+            self.detectors[*index].log_history.restore(now, log);
         }
     }
 

@@ -11,7 +11,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::detect::sparse::Empty;
-use crate::model::MonoTime;
+use crate::model::response::service_roles::{LogMark, PromotedLog};
+use crate::model::{MonoTime, Now};
 
 /// Maximum number of marks. An idle primary produces only one.
 const MAX_MARKS: usize = 512;
@@ -75,6 +76,24 @@ impl LogHistory {
     pub(crate) fn record_unlogged(&mut self, at: MonoTime, offset: u64, completed: Option<u64>) {
         let is_written = |mark: &Mark| mark.completed.zip(completed).is_some_and(|(before, now)| before != now);
         if self.marks.back().is_some_and(|mark| mark.offset == offset && is_written(mark)) {
+            self.push(Mark { first: at, last: at, offset, completed });
+        }
+    }
+
+    /// Returns the mark at which the log stood at `since`, and the first `count` after it, for the journal.
+    pub(crate) fn marks_from(&self, now: Now, since: MonoTime, count: usize) -> Vec<LogMark> {
+        let earlier = self.marks.partition_point(|mark| mark.first <= since);
+        let marks = self.marks.iter().take(earlier + count).skip(earlier.saturating_sub(1));
+        marks
+            .map(|mark| LogMark { at: now.wall_of(mark.first), offset: mark.offset, completed: mark.completed })
+            .collect()
+    }
+
+    /// Begins with the marks that an earlier process has stored.
+    pub(super) fn restore(&mut self, now: Now, log: &PromotedLog) {
+        self.history.clone_from(&log.history);
+        for &LogMark { at, offset, completed } in &log.marks {
+            let at = now.mono_of(at).min(now.mono);
             self.push(Mark { first: at, last: at, offset, completed });
         }
     }

@@ -335,3 +335,20 @@ fn database_that_is_lost_while_a_move_waits_for_the_router_pages() {
     case.lose(A);
     case.expect(10, |case| case.pages("the database in a is lost too") == 1);
 }
+
+#[test]
+fn writes_on_the_target_of_a_stalled_move_outlast_a_restart() {
+    let mut case = Case::new(Setup::default());
+    case.given("router refuses changes");
+    case.lose(A);
+    case.expect(60, |case| case.is_writable(SHOP, B));
+    case.run_for(10);
+    case.database(SHOP, B, "takes test writes");
+    case.run_for(15);
+    let target = case.server_id(SHOP, B);
+    case.history.player.world.databases[target].has_testers = false;
+    case.run_for(5);
+    case.given("daemon restarts");
+    case.given("region a is up");
+    assert!(!case.run_until(180, |case| case.is_streaming(SHOP, B)), "{}", case.trace());
+}

@@ -20,6 +20,7 @@ mod names;
 pub(crate) mod other_rejoin;
 pub(crate) mod parts;
 pub(crate) mod progress;
+mod promoted_logs;
 mod region;
 pub(crate) mod run;
 pub(crate) mod servers;

@@ -291,17 +291,18 @@ impl Meter<'_> {
         let is_still_standby = target.role() == Some(Role::Replica)
             && target.health() == Some(Health::Up)
             && target.has_current_facts(self.now.mono)
-            && target.facts_at > Some(self.own_writes_end(run));
+            && target.facts_at > Some(own_writes_end(self.now, run));
         if is_still_standby && target.log_history.is_empty() {
             return Amount::None;
         }
-        let (since, is_exposed) = (self.own_writes_end(run), self.is_exposed());
+        let (since, is_exposed) = (own_writes_end(self.now, run), self.is_exposed());
         let (observations, span) = target.log_history.writes_since(since);
         // After a restart of the daemon, it takes a few observations to see that somebody writes there.
         let is_recent = |first: MonoTime| self.now.mono.since(first) < target.settings.max_age.get().saturating_mul(2);
+        let watched_from =
+            target.log_history.first_observed().map(|first| first.max(self.inputs.monitor.started().mono));
         let is_newly_watched = target.replica_at.is_none()
-            && (target.attempted_at().is_none()
-                || target.log_history.first_observed().is_some_and(|first| first > since && is_recent(first)));
+            && (target.attempted_at().is_none() || watched_from.is_some_and(|first| first > since && is_recent(first)));
         match observations {
             _ if is_exposed && (!target.has_current_facts(self.now.mono) || target.log_history.is_empty()) => {
                 Amount::Unknown
@@ -311,12 +312,6 @@ impl Meter<'_> {
             _ if is_newly_watched => Amount::Unknown,
             _ => Amount::None,
         }
-    }
-
-    /// Returns the time after which the run has written nothing to its target.
-    fn own_writes_end(&self, run: &RunLedger) -> MonoTime {
-        let own = run.promotions().chain(run.steps_with(EffectKind::Verify));
-        self.now.mono_of(own.filter_map(|step| run.steps[step].changed).fold(run.started, Ord::max))
     }
 
     /// True if clients or workers may have been sent to the target of the move.
@@ -391,11 +386,17 @@ impl Meter<'_> {
     fn is_in_use(&self, run: Option<&RunLedger>) -> bool {
         let is_written_to = |target: &Detector| {
             let recently = self.now.mono.minus(target.settings.max_age.get().saturating_mul(2));
-            let since = run.map_or(recently, |run| recently.max(self.own_writes_end(run)));
+            let since = run.map_or(recently, |run| recently.max(own_writes_end(self.now, run)));
             target.log_history.writes_since(since).0 >= STEADY_WRITES
         };
         self.region.database == Database::Writable && self.observed.targets().any(is_written_to)
     }
+}
+
+/// Returns the time after which the run has written nothing to its target.
+pub(super) fn own_writes_end(now: Now, run: &RunLedger) -> MonoTime {
+    let own = run.promotions().chain(run.steps_with(EffectKind::Verify));
+    now.mono_of(own.filter_map(|step| run.steps[step].changed).fold(run.started, Ord::max))
 }
 
 /// True for a former standby that has become a primary with less of the log than it had received, or has lost its data
