@@ -44,12 +44,18 @@ pub(crate) fn reprotect(
         return Ok(Answer::new(MoveAnswer::AllStandbys { service }));
     };
     let is_under_way = |run: &&RunLedger| run.is_reprotect() && run.abort.is_none() && !run.is_parked();
-    if let Some(run) = direction.active_run(cx.journal.ledger()).filter(is_under_way)
-        && others.is_empty()
-        && !discard
-    {
-        let (standby, active) = (&direction.pair.to, &direction.pair.from);
-        return Ok(Answer::for_run(MoveAnswer::Reprotecting { run: &run.id, standby, active, then: &[] }, &run.id));
+    let (standby, active) = (&direction.pair.to, &direction.pair.from);
+    let then: Vec<&str> = others.iter().map(|other| other.pair.to.as_str()).collect();
+    if let Some(run) = direction.active_run(cx.journal.ledger()).filter(is_under_way).filter(|_| !discard) {
+        let (run, plan) = (run.id.clone(), run.plan.clone());
+        if !others.is_empty() {
+            let change = plan_change(cx.decider, cx.runs, direction.scenario, &plan);
+            if let Err(pending) = collect_approval(cx, now, by, &change, command)? {
+                return Ok(pending);
+            }
+            queue_regions(cx, now, others, others)?;
+        }
+        return Ok(Answer::for_run(MoveAnswer::Reprotecting { run: &run, standby, active, then: &then }, &run));
     }
     let (plan, admitted) = check_reprotect(cx.inputs(), now, direction, *discard)?;
     let change = plan_change(cx.decider, cx.runs, direction.scenario, &plan);
@@ -65,23 +71,30 @@ pub(crate) fn reprotect(
     if let Some(run) = cx.journal.ledger().active_run_of(service) {
         return Err(Refusal::new(MoveRefusal::ReplacedRunEnding { run: &run.id }));
     }
-    let mut sharing: Vec<Direction<'_>> =
-        chosen.iter().flat_map(|direction| direction.moving_along(cx.settings, cx.inputs())).collect();
-    sharing.retain(|other| other.pending(cx.journal.ledger()).is_some());
-    for other in others.iter().chain(&sharing) {
-        let pending = authorized(cx.inputs(), now, *other);
-        require_recorded(store_pending(&mut cx.decide_context(), now, *other, Some(pending)))?;
-    }
+    queue_regions(cx, now, &chosen, others)?;
     let pending = authorized(cx.inputs(), now, direction);
     let by = Requester::Operator { by };
     let run = prepare_reprotect(&mut cx.decide_context(), now, admitted, direction, pending, plan, by);
     let run = run.and_then(|run| start_prepared(cx, now, run));
     let run = run.ok_or_else(|| Refusal::new(DaemonRefusal::JournalNotWritable))?;
-    let then: Vec<&str> = others.iter().map(|other| other.pair.to.as_str()).collect();
-    Ok(Answer::for_run(
-        MoveAnswer::Reprotecting { run: &run, standby: &direction.pair.to, active: &direction.pair.from, then: &then },
-        &run,
-    ))
+    Ok(Answer::for_run(MoveAnswer::Reprotecting { run: &run, standby, active, then: &then }, &run))
+}
+
+/// Lets the service's `later` regions follow in their turn, and the rest of its unit in all that are `chosen`.
+fn queue_regions(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    chosen: &[Direction<'_>],
+    later: &[Direction<'_>],
+) -> Result<(), Refusal> {
+    let mut sharing: Vec<Direction<'_>> =
+        chosen.iter().flat_map(|direction| direction.moving_along(cx.settings, cx.inputs())).collect();
+    sharing.retain(|other| other.pending(cx.journal.ledger()).is_some());
+    for other in later.iter().chain(&sharing) {
+        let pending = authorized(cx.inputs(), now, *other);
+        require_recorded(store_pending(&mut cx.decide_context(), now, *other, Some(pending)))?;
+    }
+    Ok(())
 }
 
 /// Returns the directions whose `to` has returned and is not a standby. One whose reprotect has stopped comes first.
