@@ -22,6 +22,7 @@ help: ## This list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s  %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 build: ## The optimized binary: target/release/failoverd
+	@command -v cargo >/dev/null || { echo 'make: cargo is missing; install Rust with rustup' >&2; exit 1; }
 	@cargo build --locked --release --bin failoverd
 
 # The tests on real servers that `make test` runs. They need no root, and only what Debian and Ubuntu have.
