@@ -112,7 +112,7 @@ impl Barriers {
             barriers.hold_routes_until_all_work(inputs, now, &unit);
             unit.retain(|driver| ledger.runs[&driver.run].is_switchover());
             if unit.len() > 1 {
-                barriers.hold_interruptions(ledger, &unit);
+                barriers.hold_interruptions(inputs, now, &unit);
                 barriers.hold_promotions(ledger, &unit);
             }
         }
@@ -172,7 +172,11 @@ impl Barriers {
     ///
     /// The fence of a shared database waits for its users anyway. A database or a process that only one service has would
     /// be stopped at once, and stay so for all the minutes in which another service's standby catches up.
-    fn hold_interruptions(&mut self, ledger: &Ledger, unit: &[&Driver]) {
+    ///
+    /// A member whose application is down in every region holds nobody (right.toml: "a switchover does not wait for a member
+    /// that is down everywhere").
+    fn hold_interruptions(&mut self, inputs: Inputs<'_>, now: Now, unit: &[&Driver]) {
+        let ledger = inputs.ledger;
         let runs = || unit.iter().map(|driver| &ledger.runs[&driver.run]);
         let is_preparing = |driver: &&Driver| {
             let run = &ledger.runs[&driver.run];
@@ -180,6 +184,7 @@ impl Barriers {
             // A step that waits for another run does not count, because that run may be waiting here.
             free_steps(ledger, driver, run)
                 .any(|step| preparations.contains(&run.plan.steps[step].name) && !self.holds(&run.id, step))
+                && !(awaits_only_application(ledger, driver, run) && is_given_up(inputs, now, driver, run))
         };
         if runs().any(RunLedger::has_begun_move) {
             return;

@@ -17,7 +17,7 @@ use crate::decide::placement::choices::own_choice;
 use crate::decide::placement::decision::can_turn_back;
 use crate::decide::placement::observe::assess;
 use crate::decide::placement::observe::held_up::{FIRST_ACCEPTANCE, is_held_up, is_start_failing, open_steps};
-use crate::decide::placement::service_state::{ACTIVE, MoveProgress, MoveStage};
+use crate::decide::placement::service_state::{ACTIVE, MoveKind, MoveProgress, MoveStage};
 use crate::decide::placement::situation::Phase;
 use crate::decide::regions::stored::is_standby_run;
 use crate::journal::state::ledger::Ledger;
@@ -98,9 +98,12 @@ pub(super) fn is_given_up(inputs: Inputs<'_>, now: Now, driver: &Driver, run: &R
                 .current_move()
                 .is_some_and(|own| own.progress == MoveProgress::Overdue || own.stage == MoveStage::Routed)
     });
+    // The fence of the move only hides the failure of the application for which it was started.
+    let has_failed_there = |region| region == ACTIVE && current.kind == MoveKind::Lossless && member.outage.is_some();
+    let is_of_no_use = |region| own_choice(member, region).obstacle.is_some() || has_failed_there(region);
     is_too_late
         || situation.ongoing.is_none_or(|ongoing| !matches!(ongoing.phase, Phase::Open(_)))
-        || member.all().all(|region| region == current.to || own_choice(member, region).obstacle.is_some())
+        || member.all().all(|region| region == current.to || is_of_no_use(region))
 }
 
 /// True if the member fails the gate before its traffic or cannot be started, and the decision could take the whole unit elsewhere.
