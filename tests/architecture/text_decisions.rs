@@ -87,6 +87,7 @@ const READERS: [(&str, &[&str]); 7] = [
             "report::view::probe::has_cause",
             "report::view::probe::health_for_its_role",
             "report::run_schedule",
+            "report::view::run::reason_for_holdup",
             "report::view::stopped",
         ],
     ),
