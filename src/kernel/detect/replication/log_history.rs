@@ -145,6 +145,17 @@ impl LogHistory {
         self.writes_since(since).0.saturating_sub(self.writes_since(until).0)
     }
 
+    /// Returns the transactions between the last mark before `at` and the first after it. Without a count, that is the growth
+    /// of the log. Returns `None` if there is no mark before.
+    pub(crate) fn growth_across(&self, at: MonoTime) -> Option<u64> {
+        let later = self.marks.partition_point(|mark| mark.first < at);
+        let before = self.marks.get(later.checked_sub(1)?)?;
+        Some(self.marks.get(later).map_or(0, |after| match before.completed.zip(after.completed) {
+            Some((before, after)) => after.abs_diff(before),
+            None => after.offset.abs_diff(before.offset),
+        }))
+    }
+
     /// Returns the time of the first observation of this log.
     pub(crate) fn first_observed(&self) -> Option<MonoTime> {
         self.marks.front().map(|mark| mark.first)

@@ -336,19 +336,30 @@ fn database_that_is_lost_while_a_move_waits_for_the_router_pages() {
     case.expect(10, |case| case.pages("the database in a is lost too") == 1);
 }
 
-#[test]
-fn writes_on_the_target_of_a_stalled_move_outlast_a_restart() {
+/// A job writes to the target of a stalled failover for a while, between two events. The old region then returns.
+fn assert_writes_on_target_outlast(before: Option<&str>, afterwards: Option<&str>) {
     let mut case = Case::new(Setup::default());
     case.given("router refuses changes");
     case.lose(A);
     case.expect(60, |case| case.is_writable(SHOP, B));
     case.run_for(10);
+    before.into_iter().for_each(|event| case.given(event));
     case.database(SHOP, B, "takes test writes");
     case.run_for(15);
     let target = case.server_id(SHOP, B);
     case.history.player.world.databases[target].has_testers = false;
-    case.run_for(5);
-    case.given("daemon restarts");
+    case.run_for(10);
+    afterwards.into_iter().for_each(|event| case.given(event));
     case.given("region a is up");
     assert!(!case.run_until(180, |case| case.is_streaming(SHOP, B)), "{}", case.trace());
+}
+
+#[test]
+fn writes_on_the_target_of_a_stalled_move_outlast_a_restart() {
+    assert_writes_on_target_outlast(None, Some("daemon restarts"));
+}
+
+#[test]
+fn writes_on_the_target_of_a_stalled_move_count_although_no_daemon_saw_them() {
+    assert_writes_on_target_outlast(Some("daemon is stopped for 20s"), None);
 }

@@ -15,8 +15,8 @@ use crate::journal::state::run::RunLedger;
 use crate::model::response::service_roles::PromotedLog;
 use crate::model::{Now, Role};
 
-/// Most moves have sent the clients by then, and cost the journal no record.
-const STALLED_AFTER: Duration = Duration::from_secs(5);
+/// A quick move has sent the clients by then, and no record lengthens its pause of writes.
+const STALLED_AFTER: Duration = Duration::from_secs(1);
 
 /// `directions` are the service's active directions.
 pub(super) fn track_promoted_logs(cx: &mut DecideContext<'_>, now: Now, directions: &[Direction<'_>]) {

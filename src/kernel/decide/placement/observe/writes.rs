@@ -308,10 +308,22 @@ impl Meter<'_> {
                 Amount::Unknown
             }
             STEADY_WRITES.. => Amount::UpTo(span),
+            1.. if self.may_be_written_unwatched(target, since) => Amount::UpTo(span),
             1.. if is_exposed && run.promotions().all(|step| run.is_done(step)) => Amount::UpTo(span),
             _ if is_newly_watched => Amount::Unknown,
             _ => Amount::None,
         }
+    }
+
+    /// True if the target may have taken writes after `since` while no daemon ran. However many they were, they show as one
+    /// observation.
+    fn may_be_written_unwatched(&self, target: &Detector, since: MonoTime) -> bool {
+        let started = self.inputs.monitor.started().mono;
+        started > since
+            && match target.log_history.growth_across(started) {
+                Some(growth) => growth >= STEADY_WRITES as u64,
+                None => started.since(since) > BRIEF_RESTART,
+            }
     }
 
     /// True if clients or workers may have been sent to the target of the move.
@@ -373,7 +385,10 @@ impl Meter<'_> {
         }
         let (end, fork) = (target.log_history.newest().map(|(_, offset)| offset), target.forked_at());
         let source_end = source.facts.as_ref().and_then(|facts| facts.offset);
-        if end.is_some() && end <= fork && (target.replica_at.is_some() || fork <= source_end) {
+        // The offset of a Redis master stands still while it has had no replica since its start.
+        let log = &target.log_history;
+        let has_writers = log.first_observed().is_some_and(|first| log.writes_since(first).0 >= STEADY_WRITES);
+        if end.is_some() && end <= fork && !has_writers && (target.replica_at.is_some() || fork <= source_end) {
             return Amount::None;
         }
         match (target.replica_at, target.log_history.last_write()) {
