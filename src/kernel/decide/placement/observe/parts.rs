@@ -158,6 +158,10 @@ pub(super) fn repair(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>],
     // move wants it to run here, so its start needs no second word.
     let moved_at = inputs.ledger.roles.get(service).and_then(|roles| roles.moved_by.as_ref().and(roles.moved_at));
     let completes_move = moved_at.is_some_and(|at| since <= now.mono_of(at));
+    // The same holds for the way back from a move that was given up. The daemon has stopped what that had started.
+    let has_started_elsewhere =
+        |run: &RunLedger| directions.iter().any(|other| run.may_have_resized(&Start.in_region(&other.pair.to)));
+    let completes_return = own_runs_after(since).any(|run| run.is_superseded() && has_started_elsewhere(&run));
     // A hold or a restarted database shows that the machines have restarted again, so an earlier start counts no longer.
     let lift = own_runs_after(since).find(|run| run.purpose == Purpose::LiftFence).map(|run| now.mono_of(run.started));
     let restarts = Observed::new(inputs, now, *first).sources().filter_map(|source| source.restarted_at);
@@ -189,7 +193,8 @@ pub(super) fn repair(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>],
         };
         !process.is_active_only || directions.iter().all(is_clear)
     };
-    Some(Repair { part: StrayPart::Process, is_automatic: (is_auto || completes_move) && stopped.iter().all(is_alone) })
+    let is_wanted = is_auto || completes_move || completes_return;
+    Some(Repair { part: StrayPart::Process, is_automatic: is_wanted && stopped.iter().all(is_alone) })
 }
 
 /// True if the databases in the direction's `from` work, and its application is not meant to: a switchover stops it, or
