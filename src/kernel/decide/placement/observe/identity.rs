@@ -10,6 +10,7 @@ use crate::decide::regions::stored::Direction;
 use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::{UnknownLoss, has_lost_log_of, same_cluster, was_replaced_beside};
 use crate::detect::replication::setback::SetbackKind;
+use crate::journal::state::run::RunLedger;
 use crate::model::response::service_roles::PendingReason;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{Importance, Now, RegionName, Role};
@@ -134,7 +135,10 @@ pub(super) fn has_lost_data(inputs: Inputs<'_>, now: Now, direction: Direction<'
 
 fn sources_with_lost_data<'a>(inputs: Inputs<'a>, now: Now, direction: Direction<'a>) -> Vec<&'a Detector> {
     let observed = Observed::new(inputs, now, direction);
-    let is_moving = inputs.ledger.active_run_of(direction.service()).is_some_and(|run| run.may_have_promoted());
+    // A return has put the active databases back once it has promoted them, however long its application then takes.
+    let has_returned = |run: &RunLedger| run.is_reinstatement() && run.promotions().all(|step| run.is_done(step));
+    let run = inputs.ledger.active_run_of(direction.service());
+    let is_moving = run.is_some_and(|run| run.may_have_promoted() && !has_returned(run));
     if is_moving || !observed.source().answers() || is_caused(Harm::SetbackIgnored) {
         return Vec::new();
     }
