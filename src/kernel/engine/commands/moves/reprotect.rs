@@ -43,27 +43,17 @@ pub(crate) fn reprotect(
     let Some((&direction, others)) = chosen.split_first() else {
         return Ok(Answer::new(MoveAnswer::AllStandbys { service }));
     };
-    let is_under_way = |run: &&RunLedger| run.is_reprotect() && run.abort.is_none() && !run.is_parked();
-    let (standby, active) = (&direction.pair.to, &direction.pair.from);
-    let then: Vec<&str> = others.iter().map(|other| other.pair.to.as_str()).collect();
-    if let Some(run) = direction.active_run(cx.journal.ledger()).filter(is_under_way).filter(|_| !discard) {
-        let (run, plan) = (run.id.clone(), run.plan.clone());
-        if !others.is_empty() {
-            let change = plan_change(cx.decider, cx.runs, direction.scenario, &plan);
-            if let Err(pending) = collect_approval(cx, now, by, &change, command)? {
-                return Ok(pending);
-            }
-            queue_regions(cx, now, others, others)?;
-        }
-        return Ok(Answer::for_run(MoveAnswer::Reprotecting { run: &run, standby, active, then: &then }, &run));
+    if let Some(running) = running_reprotect(cx.inputs(), now, &directions, direction).filter(|_| !discard) {
+        return wait_for_turn(cx, now, by, command, running, &chosen);
     }
-    let (plan, admitted) = check_reprotect(cx.inputs(), now, direction, *discard)?;
+    let stopped = stopped_reprotect(cx.inputs(), now, direction);
+    let (plan, admitted) = check_reprotect(cx.inputs(), now, direction, *discard, stopped.as_ref())?;
     let change = plan_change(cx.decider, cx.runs, direction.scenario, &plan);
     let by = match collect_approval(cx, now, by, &change, command)? {
         Ok(approvers) => approvers.into_names(),
         Err(pending) => return Ok(pending),
     };
-    if let Some(run) = stopped_reprotect(cx.inputs(), now, direction) {
+    if let Some(run) = stopped {
         let cause = AbortCause::Restarted { operator: by.clone() };
         cx.commit_or_refuse(now, JournalEntry::RunAborting { run, cause, compensate: false })?;
         drive(cx, now);
@@ -77,7 +67,47 @@ pub(crate) fn reprotect(
     let run = prepare_reprotect(&mut cx.decide_context(), now, admitted, direction, pending, plan, by);
     let run = run.and_then(|run| start_prepared(cx, now, run));
     let run = run.ok_or_else(|| Refusal::new(DaemonRefusal::JournalNotWritable))?;
-    Ok(Answer::for_run(MoveAnswer::Reprotecting { run: &run, standby, active, then: &then }, &run))
+    Ok(reprotecting(&run, direction, others))
+}
+
+fn reprotecting(run: &RunId, direction: Direction<'_>, later: &[Direction<'_>]) -> Answer {
+    let then: Vec<&str> = later.iter().map(|other| other.pair.to.as_str()).collect();
+    let (standby, active) = (&direction.pair.to, &direction.pair.from);
+    Answer::for_run(MoveAnswer::Reprotecting { run, standby, active, then: &then }, run)
+}
+
+/// Returns the service's reprotect with its direction, unless a command for `chosen` would replace it.
+fn running_reprotect<'a>(
+    inputs: Inputs<'_>,
+    now: Now,
+    directions: &[Direction<'a>],
+    chosen: Direction<'_>,
+) -> Option<(RunId, Direction<'a>)> {
+    let goes_on = |run: &&RunLedger| {
+        run.is_reprotect() && run.abort.is_none() && stopped_reprotect(inputs, now, chosen).is_none()
+    };
+    directions.iter().find_map(|own| Some((own.active_run(inputs.ledger).filter(goes_on)?.id.clone(), *own)))
+}
+
+/// Lets the chosen regions follow the reprotect that is running. The first passes the checks as if it started now.
+fn wait_for_turn(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    by: Authorized<'_>,
+    command: &OperatorCommand,
+    (run, running): (RunId, Direction<'_>),
+    chosen: &[Direction<'_>],
+) -> Result<Answer, Refusal> {
+    let later: Vec<Direction<'_>> = chosen.iter().copied().filter(|own| own.index != running.index).collect();
+    if let Some(&next) = later.first() {
+        let (plan, _) = check_reprotect(cx.inputs(), now, next, false, Some(&run))?;
+        let change = plan_change(cx.decider, cx.runs, next.scenario, &plan);
+        if let Err(pending) = collect_approval(cx, now, by, &change, command)? {
+            return Ok(pending);
+        }
+        queue_regions(cx, now, &later, &later)?;
+    }
+    Ok(reprotecting(&run, running, &later))
 }
 
 /// Lets the service's `later` regions follow in their turn, and the rest of its unit in all that are `chosen`.
@@ -148,12 +178,13 @@ fn stopped_reprotect(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> 
     (run.is_parked() || is_for_lost_region).then(|| run.id.clone())
 }
 
-/// Returns the plan if it may start now.
+/// Returns the plan if it may start now, or once the run `despite` has ended.
 fn check_reprotect(
     inputs: Inputs<'_>,
     now: Now,
     direction: Direction<'_>,
     discard: bool,
+    despite: Option<&RunId>,
 ) -> Result<(Plan, Admitted), Refusal> {
     let standby = &direction.pair.to;
     let unsafe_source = |reason| Refusal::new(MoveRefusal::ReprotectUnsafe { standby, reason: &reason });
@@ -164,8 +195,7 @@ fn check_reprotect(
     let plan = bind_plan(inputs.settings, name, &arguments);
     let plan =
         plan.ok_or_else(|| Refusal::new(MoveRefusal::NoReprotectPlan { standby, scenario: &direction.scenario.name }))?;
-    let replaced = stopped_reprotect(inputs, now, direction);
-    let request = Request { despite: replaced.as_ref(), ..Request::new(Occasion::Reprotect, direction.scenario) };
+    let request = Request { despite, ..Request::new(Occasion::Reprotect, direction.scenario) };
     let admitted = admit(inputs, now, request)
         .map_err(|reason| Refusal::new(MoveRefusal::ReprotectNotAdmitted { standby, reason: &reason }))?;
     // No failover would go to a copy under test, so an outage of the application is no reason to keep it.
