@@ -50,6 +50,9 @@ fn describe_activity(service: &ServiceStatus<'_>, now: WallTime) -> String {
     let kind = kind_of_move(service);
     let failover = target.map_or_else(|| format!("the {kind}"), |region| format!("the {kind} to {region}"));
     match (service.activity, &service.scenario.decision) {
+        (Activity::Running(run), _) if service.is_reprotect(run) => {
+            format!("{failover} waits for a reprotect: `failoverd runs {}`", run.id)
+        }
         (Activity::Moving(run) | Activity::Running(run), _) => format!("{failover} is running as {}", run.id),
         (Activity::HeldUp(_, step), _) => format!("{failover} is held up: {}", describe_holdup(step, now)),
         (Activity::Suspended(run, suspension), _) => format!("{failover} {}", describe_suspension(run, suspension)),

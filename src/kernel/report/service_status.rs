@@ -290,7 +290,11 @@ impl<'a> ServiceStatus<'a> {
 
     /// True if it is down, and the run is to end that by a move.
     fn is_failing_over(&self, run: &RunView) -> bool {
-        self.is_down() && (self.conflict_of_outage().is_none() || !run.planned)
+        self.is_down() && (self.conflict_of_outage().is_none() || !run.planned) && !self.is_reprotect(run)
+    }
+
+    pub(super) fn is_reprotect(&self, run: &RunView) -> bool {
+        matches!(Procedure::of_plan(run.plan.as_str(), self.name), Some(Procedure::Reprotect { .. }))
     }
 
     fn find_activity(&self, run: Option<&'a RunView>, suspension: Option<Suspension>) -> Activity<'a> {

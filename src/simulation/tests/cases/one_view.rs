@@ -143,3 +143,15 @@ fn a_view_calls_a_move_held_up_when_its_page_does() {
         assert!(is_held_up(&case) && has_paged(&case) && !promises_a_time(&case), "{fault}\n{}", case.trace());
     }
 }
+
+#[test]
+fn a_reprotect_in_an_outage_is_not_called_its_failover() {
+    let mut case = patient_case(Setup::default());
+    case.given("step rejoin-postgres takes 10m");
+    case.command(switchover(SHOP, B)).expect("started");
+    case.expect(120, |case| case.runs_of("reprotect") == 1);
+    case.break_health(B);
+    case.expect(30, |case| outage(case).is_some());
+    assert!(outage(&case).is_some_and(|text| text.contains("waits for a reprotect")), "{:?}", outage(&case));
+    assert!(!promises_a_time(&case));
+}
