@@ -229,6 +229,13 @@ impl World<'_> {
             return;
         }
         for change in &work.changes {
+            // Each rejoin reads the roles again before it stops or overwrites a server.
+            if let Change::Follow { server, .. } = *change
+                && self.databases[server].source.is_none()
+                && self.databases[server].epoch > work.epoch
+            {
+                continue;
+            }
             self.make(change);
             if let Some(held) = self.epoch_mut(change) {
                 *held = work.epoch.max(*held);

@@ -290,7 +290,7 @@ fn obstacle(member: &ServiceState, id: RegionId) -> Option<Obstacle> {
     let is_gone = has_failed && region.database == Database::Absent && region.machines != Machines::Answer;
     match region.fitness {
         _ if matches!(region.data, Data::Empty | Data::Foreign) => Some(Obstacle::OtherData),
-        // The end of its run does not stop the copy, which would make a promoted server a standby again.
+        // Its data may be half copied, and the end of its run does not stop the copy.
         _ if region.is_half_rejoined => Some(Obstacle::Unfit),
         Fitness::PartMissing => Some(Obstacle::PartMissing),
         _ if !region.database.answers() || is_gone => Some(Obstacle::Down),

@@ -1,6 +1,8 @@
 //! `failoverd agent`, and the actions that use it.
 
 use std::assert_matches;
+use std::fs::File;
+use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -16,7 +18,8 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::actions::{
-    ActionUnderTest, WAIT_TIMEOUT, clients, expect_accepted, expect_done, expect_impossible, expect_refused,
+    ActionUnderTest, WAIT_TIMEOUT, clients, expect_accepted, expect_done, expect_impossible, expect_not_done,
+    expect_refused,
 };
 use crate::probes::expect_facts;
 use fleet::certificates::Certificates;
@@ -583,6 +586,54 @@ async fn standby_is_broken_unless_a_person_stopped_it_and_is_copied_if_its_wal_i
     fixture.west.restart().await?;
     let (evidence, _) = complete(&fixture.rejoin(false), &fixture.east).await?;
     assert!(evidence.contains("new copy"), "{evidence}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn rejoin_leaves_a_standby_running_whose_primary_is_lost() -> Result<()> {
+    interrupt_rejoin("refused", async |fixture| fixture.west.stop().await).await
+}
+
+#[tokio::test]
+async fn rejoin_leaves_a_standby_running_that_was_promoted() -> Result<()> {
+    interrupt_rejoin("takes writes again", async |fixture| fixture.east.server.promote().await).await
+}
+
+#[tokio::test]
+async fn rejoin_leaves_a_standby_running_whose_promotion_has_begun() -> Result<()> {
+    let begin = async |fixture: &mut Fixture| {
+        let mut settings =
+            File::options().append(true).open(fixture.east.server.data_dir().join("postgresql.auto.conf"))?;
+        Ok(writeln!(settings, "failoverd.epoch_6 = ''")?)
+    };
+    interrupt_rejoin("under epoch 6", begin).await
+}
+
+/// Lets `event` happen while a job waits for the stream of a standby. The job must fail for `reason`, without a restart.
+async fn interrupt_rejoin(reason: &str, event: impl AsyncFnOnce(&mut Fixture) -> Result<()>) -> Result<()> {
+    let mut fixture = Fixture::start().await?;
+    fixture.strand(0).await?;
+    complete(&fixture.rejoin(false), &fixture.east).await?;
+    fixture.east.server.sql("ALTER SYSTEM SET primary_conninfo = ''").await?;
+    fixture.east.server.sql("SELECT pg_reload_conf()").await?;
+    let rejoin = fixture.rejoin(false);
+    eventually(WAIT_TIMEOUT, "the end of the stream", async || expect_not_done(rejoin.observe().await)).await?;
+    let started = fixture.east.server.value("SELECT pg_postmaster_start_time()").await?;
+
+    // A new agent has an empty log.
+    fixture.east.start_agent().await?;
+    expect_accepted(rejoin.apply().await)?;
+    wait_for_log(&fixture, "waiting for the standby to stream").await?;
+    // The agent stands still, so that the event need not be quicker than its wait.
+    fixture.east.signal(Signal::STOP)?;
+    fixture.east.signal_server(Signal::CONT)?;
+    event(&mut fixture).await?;
+    fixture.east.signal(Signal::CONT)?;
+
+    wait_for_log(&fixture, "the rejoin failed").await?;
+    let log = fixture.east.log();
+    assert!(log.contains(reason) && !log.contains("stopping the server"), "{log}");
+    assert_eq!(fixture.east.server.value("SELECT pg_postmaster_start_time()").await?, started);
     Ok(())
 }
 

@@ -5,7 +5,6 @@ use crate::decide::guards::guard::GuardContext;
 use crate::decide::guards::target::{StandbyApplication, fitness_guards};
 use crate::decide::placement::observe::fault::is_for_application;
 use crate::decide::placement::observe::fences::is_target_cut_off;
-use crate::decide::placement::observe::held_up::is_overdue;
 use crate::decide::placement::observe::identity::data;
 use crate::decide::placement::observe::lost_primary::has_failed_first;
 use crate::decide::placement::observe::parts::{has_standby_application_failed, machines};
@@ -15,8 +14,7 @@ use crate::decide::placement::observe::standing::standing;
 use crate::decide::placement::observe::writers::has_source_taken_writes_since_promotion;
 use crate::decide::placement::observe::writes::{Measurement, measure};
 use crate::decide::placement::service_state::{Application, Database, Fitness, Region, Replication, Traffic};
-use crate::decide::policy::time_to_decide;
-use crate::decide::regions::stored::{Direction, active_directions, last_move, open_incident};
+use crate::decide::regions::stored::{Direction, last_move};
 use crate::journal::state::run::RunLedger;
 use crate::model::indexes::StepIndex;
 use crate::model::response::service_roles::{Consent, PendingReason};
@@ -86,31 +84,24 @@ fn was_lost_in_conflict(inputs: Inputs<'_>, observed: Observed<'_>, direction: D
 
 /// True if a reprotect of any member has begun to overwrite the databases in the direction's `to`, and has its source.
 ///
-/// That they replicate proves nothing at first. A broken link may have returned while the rejoin saves their data, which it
-/// then overwrites (right.toml: "a standby that replicates again is still being rejoined"). But its job may be dead, and
-/// must not keep the customers from a standby that works once the step is overdue, or the RTO has no time left.
+/// Every rejoin ends the replication before it changes any data, and leaves a server alone that a later run has promoted. So
+/// a standby that replicates is whole, whatever has become of its rejoin.
 fn is_being_overwritten(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
-    let members = || direction.sharing(inputs.settings, inputs).chain([direction]);
-    let is_late = |member: Direction<'_>| {
-        let incident = open_incident(inputs, &active_directions(inputs.settings, inputs, member.service()));
-        incident.is_some_and(|(owner, incident)| time_to_decide(inputs, now, owner.scenario, incident).is_zero())
-    };
     let overwrites = |member: Direction<'_>| {
         let Some(run) = member.active_run(inputs.ledger).filter(|run| run.is_reprotect() && !run.is_failing()) else {
             return false;
         };
         let observed = Observed::new(inputs, now, member);
         let is_under_way = |step: StepIndex| {
-            run.may_have_changed(step)
-                && !run.is_done(step)
-                && run.plan.steps[step].terms.adjustment().is_none()
-                && !(observed.target_replicates() && (is_overdue(inputs, now, run, step) || members().any(is_late)))
+            run.may_have_changed(step) && !run.is_done(step) && run.plan.steps[step].terms.adjustment().is_none()
         };
         !member.scenario.replication.is_empty()
             && run.steps_with(EffectKind::Call).any(is_under_way)
+            && !observed.target_replicates()
             && observed.source().can_serve()
     };
-    *progress(inputs, now, direction).is_overwritten.get_or_init(|| members().any(overwrites))
+    let mut members = direction.sharing(inputs.settings, inputs).chain([direction]);
+    *progress(inputs, now, direction).is_overwritten.get_or_init(|| members.any(overwrites))
 }
 
 /// True if the last move left the direction's `to` because the application of any member had failed there.

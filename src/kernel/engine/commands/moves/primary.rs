@@ -211,7 +211,7 @@ pub(crate) fn check_order(
     if member[region].data == Data::Foreign {
         return Err(Refusal::new(MoveRefusal::ForeignDatabase { service, to: name }));
     }
-    // The end of the reprotect does not stop its copy, which would make the promoted server a standby again.
+    // Its data may be half copied, and the end of the reprotect does not stop the copy.
     if member[region].is_half_rejoined {
         return Err(Refusal::new(MoveRefusal::BeingOverwritten { service, to: name }));
     }

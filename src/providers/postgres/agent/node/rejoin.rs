@@ -2,6 +2,9 @@
 //!
 //! Until the copy of the stranded writes is on disk, no data is changed. A job that follows an interrupted rewind makes
 //! a new copy, since a partly rewound directory cannot be trusted. A finished rewind or copy is not repeated.
+//!
+//! The job outlives its run, and a failover may promote the server for as long as that is up. So the job reads both servers
+//! again after each wait, and gives up if their roles have changed.
 
 use std::fs;
 use std::path::PathBuf;
@@ -152,8 +155,12 @@ impl Rejoin<'_> {
                     let notes = first_standby::inherit(self.server, self.url).await;
                     lock(&self.notes).extend(notes);
                 }
-                if is_standby && self.resumes_by_itself(&source).await? {
-                    return Ok("it has resumed by itself".to_owned());
+                if is_standby {
+                    if self.resumes_by_itself(&source).await? {
+                        return Ok("it has resumed by itself".to_owned());
+                    }
+                    // If the primary was lost during that wait, this is the server that a failover needs.
+                    self.check_roles(&source).await?;
                 }
                 true
             }
@@ -367,14 +374,22 @@ impl Rejoin<'_> {
         (surplus, method)
     }
 
-    /// Reads both servers again, since saving may have taken hours. Returns the primary as it is now.
-    async fn check_before_overwrite(&self, compared: &Source) -> Result<Source, Failure> {
+    /// Reads both servers again, since waiting or saving may have taken hours. Returns the primary as it is now.
+    async fn check_roles(&self, compared: &Source) -> Result<Source, Failure> {
         let source = Source::fetch(self.url, self.server).await?;
         if source.system_identifier != compared.system_identifier || source.spans != compared.spans {
             return Err(Failure::retryable("the history of the primary has changed during the rejoin"));
         }
         if self.server.observe(&mut None).await == (ServerState::Primary { read_only: false }) {
             return Err(Failure::refused("the server takes writes again, so it is not overwritten"));
+        }
+        // A promotion stores its epoch first, and may then replay for minutes before the server takes writes. After a
+        // rewind that has failed, the stored epoch may be the primary's.
+        let (stored, own) = (self.server.stored_epoch(), self.context.epoch.0);
+        if stored > own && !self.state.get().is_dirty {
+            return Err(Failure::refused(format!(
+                "a later run has changed the server under epoch {stored}, so this rejoin of epoch {own} leaves it alone"
+            )));
         }
         Ok(source)
     }
@@ -387,7 +402,7 @@ impl Rejoin<'_> {
             Attempt::Unusable(failure) => failure,
         };
         // Do not replace the data because the primary is away.
-        let source = self.check_before_overwrite(source).await?;
+        let source = self.check_roles(source).await?;
         checks::try_replication(self.server, self.url, READ_TIMEOUT).await?;
         tracing::warn!("falling back to a new copy: {failure}");
         self.server.stop(STOP_TIMEOUT).await?;
@@ -628,7 +643,7 @@ impl OldData for DataDirectory<'_> {
 
 impl Replacement for DataDirectory<'_> {
     async fn prepare(&mut self) -> ActionResult<()> {
-        self.job.check_before_overwrite(self.source).await?;
+        self.job.check_roles(self.source).await?;
         Ok(())
     }
 
