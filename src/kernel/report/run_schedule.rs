@@ -61,20 +61,20 @@ impl Suspension {
 
 /// What holds a recovery up although no step asks for an operator. The estimates then say nothing about its end, so no time
 /// is promised.
-pub(crate) enum Holdup<'a> {
+pub(crate) enum Standstill<'a> {
     Suspension(Suspension),
     /// The daemon has marked it, by the rule in `run::holdup`.
     Step(&'a StepView),
 }
 
-pub(crate) fn holdup(run: &RunView, of_daemon: Option<Suspension>) -> Option<Holdup<'_>> {
+pub(crate) fn standstill(run: &RunView, of_daemon: Option<Suspension>) -> Option<Standstill<'_>> {
     if run.ended.is_some() || run.recovered.is_some() {
         return None;
     }
     if let Some(suspension) = of_daemon.or(run.paused_by.as_ref().map(|_| Suspension::RunPaused)) {
-        return Some(Holdup::Suspension(suspension));
+        return Some(Standstill::Suspension(suspension));
     }
-    run.steps.iter().find(|step| step.reason_for_holdup().is_some()).map(Holdup::Step)
+    run.steps.iter().find(|step| step.reason_for_holdup().is_some()).map(Standstill::Step)
 }
 
 /// Orders steps as declared, but never before a dependency, so that the point of no return divides the list.

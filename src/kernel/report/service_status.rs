@@ -8,7 +8,7 @@ use std::collections::{HashMap, HashSet};
 
 use crate::model::response::guard_name::GuardName;
 use crate::model::{Decision, HoldReason, RegionName, ScenarioName, Truth, WallTime};
-use crate::report::run_schedule::{Holdup, Suspension, expected_end, holdup, is_clean_up, is_stopped};
+use crate::report::run_schedule::{Standstill, Suspension, expected_end, is_clean_up, is_stopped, standstill};
 use crate::report::view::protection::Unprotected;
 use crate::report::view::{
     EventMember, EventView, MemberState, PlacementView, RunView, ScenarioView, StatusView, StepView,
@@ -301,9 +301,9 @@ impl<'a> ServiceStatus<'a> {
         let is_switching = self.placement.is_some_and(|placement| placement.switching_to.is_some());
         match run {
             Some(run) if is_stopped(run) => Activity::Stopped(run),
-            Some(run) if self.is_failing_over(run) || is_switching => match holdup(run, suspension) {
-                Some(Holdup::Suspension(suspension)) => Activity::Suspended(run, suspension),
-                Some(Holdup::Step(step)) => Activity::HeldUp(run, step),
+            Some(run) if self.is_failing_over(run) || is_switching => match standstill(run, suspension) {
+                Some(Standstill::Suspension(suspension)) => Activity::Suspended(run, suspension),
+                Some(Standstill::Step(step)) => Activity::HeldUp(run, step),
                 None => Activity::Moving(run),
             },
             Some(run) => Activity::Running(run),

@@ -10,7 +10,7 @@ use crate::engine::views::runs::run_view;
 use crate::journal::state::incident::Incident;
 use crate::model::{EventName, IncidentId, Mode, Now, ServiceName};
 use crate::report::event_summary::{event_summary, latest, summarize_event};
-use crate::report::run_schedule::{Suspension, holdup};
+use crate::report::run_schedule::{Suspension, standstill};
 use crate::report::view::{EventView, MemberState, Page, RequestView};
 use crate::run::runs::Runs;
 
@@ -88,7 +88,7 @@ fn with_forecast(inputs: Inputs<'_>, runs: &Runs, now: Now, mut view: EventView)
             MemberState::Moving => inputs
                 .ledger
                 .newest_run_of(incident)
-                .is_none_or(|run| holdup(&run_view(inputs, runs, now, run), suspension).is_none()),
+                .is_none_or(|run| standstill(&run_view(inputs, runs, now, run), suspension).is_none()),
             MemberState::Down | MemberState::Asked | MemberState::Approved => {
                 let has_turn = after.iter().all(|service| is_predictable.get(service) != Some(&false));
                 acts && has_turn && member.starts.is_none() && blocking_reason(incident).is_none()
