@@ -113,7 +113,10 @@ fn alternatives_to(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, ru
     // To go on without a target would cause an outage.
     let is_target_down = Direction::named(inputs.settings, inputs, &run.scenario)
         .is_some_and(|direction| run.abort.is_none() && evidence(inputs, now, direction).target == Database::Down);
-    let is_outage = is_target_down || run.has_begun_move() || inputs.ledger.open_incident(&run.scenario).is_some();
+    let is_outage = is_target_down
+        || run.has_begun_move()
+        || inputs.ledger.open_incident(&run.scenario).is_some()
+        || (run.abort.is_none() && assessment.member.is_down());
     // What follows a switchover that has undone itself is decided anew, and has its own pages.
     let is_undone = run.is_planned_switchover() && run.is_aborted_by_failure();
     let is_unfinished_move =

@@ -48,9 +48,9 @@ pub(super) fn conflict(member: &ServiceState, id: RegionId, action: Action) -> O
             _ => true,
         };
         // Once the clients have been sent, the move finishes as long as its target is there.
-        let may_not_finish = current.stage < MoveStage::Routed || region.database == Database::Down;
+        let may_not_finish = current.stage < MoveStage::Routed || region.seems_lost();
         // Just after a restart, nothing is known yet about the ways out.
-        let is_observed = region.database != Database::Unknown;
+        let is_observed = region.database != Database::Unknown || region.seems_lost();
         let needs_operator = is_observed
             && current.to == id
             && action == Action::Wait
@@ -157,7 +157,7 @@ pub(crate) fn breaks_silence(member: &ServiceState, (conflict, region): (Conflic
 mod tests {
     use super::*;
     use crate::decide::placement::examples::{NORTH, WEST, confirmed_outage, healthy, moving};
-    use crate::decide::placement::service_state::{MoveKind, Outage, Run};
+    use crate::decide::placement::service_state::{Application, MoveKind, Outage, Run};
 
     fn with_west(west: Region) -> ServiceState {
         let mut service = healthy();
@@ -243,6 +243,17 @@ mod tests {
         assert_eq!(in_west(&service), Some(Conflict::TrafficUnknown));
         service.run = Some(Run::AfterMove);
         assert_eq!(in_west(&service), None);
+    }
+
+    #[test]
+    fn a_move_to_a_silent_provider_is_stuck_once_the_application_fails_there() {
+        let with = |application| {
+            let mut service = with_west(Region { application, ..Region::new(Database::Unknown, Traffic::Here) });
+            service.regions[ACTIVE.0] = Region::new(Database::Fenced, Traffic::Elsewhere);
+            service.run = Some(Run::Move(moving(MoveKind::Ordered, MoveStage::Routed, MoveProgress::Overdue)));
+            in_west(&service)
+        };
+        assert_eq!((with(Application::Unknown), with(Application::Down)), (None, Some(Conflict::MoveIsStuck)));
     }
 
     #[test]

@@ -366,14 +366,19 @@ impl Region {
     /// True if clients who are sent there cannot be served. A pilot light that has never failed may be about to grow.
     pub(crate) fn fails_clients(self) -> bool {
         match self.database {
-            Database::Down | Database::Fenced | Database::Standby => true,
+            Database::Fenced | Database::Standby => true,
+            Database::Down | Database::Unknown => self.seems_lost(),
             Database::Absent => {
                 self.application == Application::Down && (self.fitness != Fitness::Ready || self.awaits_rejoin)
             }
-            // A provider's API may be lost with its region.
-            Database::Unknown => self.application == Application::Down,
             Database::Writable | Database::WritableStandby | Database::Unspecified => false,
         }
+    }
+
+    /// True if its databases are down. A provider's API is lost with its region, so its silence counts too while the
+    /// application fails. That is enough to ask a person, but not to decide anything.
+    pub(crate) fn seems_lost(self) -> bool {
+        self.database == Database::Down || (self.database, self.application) == (Database::Unknown, Application::Down)
     }
 
     /// True if it is ready for a failover within the RPO.

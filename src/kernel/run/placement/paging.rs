@@ -150,8 +150,7 @@ fn apply_rule(cx: &mut RunContext<'_>, now: Now, case: &Case<'_>, notified: &mut
         // The page about a run also names its step, and the commands for that. They are of no use without the target.
         Some(PageReason::StillDown) => {
             let member = &case.assessment.member;
-            case.timing.is_none()
-                || member.current_move().is_some_and(|current| member[current.to].database == Database::Down)
+            case.timing.is_none() || member.current_move().is_some_and(|current| member[current.to].seems_lost())
         }
         Some(PageReason::NewFault | PageReason::BlindSpot | PageReason::MissedRto | PageReason::SlowStep) => false,
     };
