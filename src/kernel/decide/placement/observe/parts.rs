@@ -6,6 +6,7 @@ use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::service_state::{Database, Machines, Repair, StrayPart, Traffic};
 use crate::decide::policy::{effective_mode, plan_duration};
 use crate::decide::regions::stored::{Direction, last_run_end, open_incident};
+use crate::detect::detector::Detector;
 use crate::journal::state::run::RunLedger;
 use crate::model::AdjustmentKind::{Grow, Start, Stop};
 use crate::model::{Adjustment, Health, Mode, MonoTime, Now, Purpose, RegionName, ServiceName, Symptom, Truth};
@@ -74,17 +75,25 @@ pub(crate) fn lacks_process(inputs: Inputs<'_>, now: Now, direction: Direction<'
     processes.any(|process| process.serves_clients && runs(inputs, now, service, process, region) == Truth::False)
 }
 
-/// True if the machines in the direction's `from` answer, and a process that clients need has not been read since the last run.
+/// True if a process that clients need may be stopped in the direction's `from`, and its probe is about to tell: it has not
+/// read the process since the last run, and the machines or the databases there answer.
 pub(crate) fn is_process_unread(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
     let (service, region) = (direction.service(), &direction.pair.from);
-    let mut processes = inputs.decider.parts().of(service).processes.iter();
-    machines(inputs, now, direction, region) == Machines::Answer
-        && processes.any(|process| {
-            let probe = process.probes.get(region).and_then(|probe| inputs.monitor.detector(probe));
-            process.serves_clients
-                && probe.is_some_and(|probe| probe.has_current_facts(now.mono))
-                && runs(inputs, now, service, process, region) == Truth::Unknown
-        })
+    let observed = Observed::new(inputs, now, direction);
+    let is_about_to_tell = |probe: &Detector| match observed.source_before_run().unwrap_or_else(|| observed.source()) {
+        Database::Absent => probe.has_current_facts(now.mono),
+        Database::Writable => {
+            let was_running = probe.has_current_facts(now.mono) && !probe.has(Symptom::Stopped);
+            !was_running && probe.attempted_at() < last_run_end(inputs, now, service)
+        }
+        _ => false,
+    };
+    inputs.decider.parts().of(service).processes.iter().any(|process| {
+        let probe = process.probes.get(region).and_then(|probe| inputs.monitor.detector(probe));
+        process.serves_clients
+            && probe.is_some_and(is_about_to_tell)
+            && runs(inputs, now, service, process, region) == Truth::Unknown
+    })
 }
 
 /// True if the daemon is about to start the processes in the direction's `from`.
