@@ -16,7 +16,7 @@ use crate::decide::placement::service_state::{
 use crate::decide::placement::situation::{Phase, ServiceId};
 use crate::decide::policy::{decide_by, plan_duration};
 use crate::decide::regions::parts::scenario_of_run;
-use crate::decide::regions::stored::{Direction, last_move, last_run_end};
+use crate::decide::regions::stored::{Direction, active_directions, last_move, last_run_end};
 use crate::decide::replication::returned::has_returned_during;
 use crate::detect::detector::Detector;
 use crate::journal::state::run::{RunLedger, StepState};
@@ -437,10 +437,29 @@ impl<'a> Watch<'a> {
         };
         let is_late = |since: WallTime| {
             // The outage of a planned move is our own doing, and need not use up the RTO before it is undone.
-            now.wall >= decide_by(inputs.settings, inputs.ledger, direction.scenario, since)
+            now.wall + self.detour() >= decide_by(inputs.settings, inputs.ledger, direction.scenario, since)
                 || (!run.has_outage() && now.wall >= since + direction.scenario.rto.get() / 2)
         };
         (is_slow_switchover || self.open_steps().any(has_overrun)) && self.down_since().is_some_and(is_late)
+    }
+
+    /// Returns the time that must pass before another move can begin, if the rest of the unit has arrived, this
+    /// application does not come up there, and a third region has a standby.
+    ///
+    /// The way on then leads through the target: the name follows the databases, the standby is pointed to them,
+    /// and the new outage is confirmed. An application that is only slow loses nothing by that.
+    fn detour(self) -> Duration {
+        let Self { inputs, now, direction, .. } = self;
+        let has_standby = || {
+            let mut others = active_directions(inputs.settings, inputs, direction.service()).into_iter();
+            others.any(|other| Observed::new(inputs, now, other).target() == Database::Standby)
+        };
+        if !self.awaits_only_failing_checks() || arrived_member(inputs, now, direction).is_none() || !has_standby() {
+            return Duration::ZERO;
+        }
+        let plans = [&direction.scenario.plan, &direction.pair.reprotect].into_iter().flatten();
+        let times = plans.filter_map(|name| inputs.settings.plan(name)).map(|plan| plan_duration(inputs.ledger, plan));
+        times.fold(direction.scenario.confirm_for.get(), Duration::saturating_add)
     }
 
     /// Returns the time since which clients have not been served: that of the outage, or of the move's own interruption.
