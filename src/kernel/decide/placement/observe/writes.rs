@@ -87,10 +87,6 @@ impl Meter<'_> {
         if self.region.replication == Replication::ToActive {
             return Amount::None;
         }
-        if self.is_abandoned_behind_fence() {
-            let written = self.observed.pairs().map(|(source, target)| written_beyond_fork(source, target));
-            return written.max().unwrap_or(Amount::Unknown);
-        }
         if self.region.succession != Succession::Current {
             return self.written_since_move();
         }
@@ -122,15 +118,6 @@ impl Meter<'_> {
             None => self.observed.pairs().map(|(source, target)| written_beyond_fork(source, target)).max(),
         };
         predicted.min(measured.unwrap_or(Amount::Unknown))
-    }
-
-    /// True if a move to the other region was given up after its promotion, and its fence still holds. The active databases
-    /// have begun no new history then, so the logs can be compared.
-    fn is_abandoned_behind_fence(&self) -> bool {
-        self.direction.pending(self.inputs.ledger).is_some_and(|pending| pending.reason == PendingReason::Abandoned)
-            && self.observed.is_target_all_writable()
-            && self.observed.source() == Database::Fenced
-            && self.observed.sources().all(Detector::is_fenced)
     }
 
     /// Returns what a region has missed since the move that left it.
