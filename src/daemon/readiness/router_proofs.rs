@@ -4,6 +4,7 @@
 //! writes the record back as it is: at the start, after a reload, on request and daily.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -77,11 +78,17 @@ pub(super) struct RouterProofs {
     clients: Arc<Clients>,
     status: watch::Receiver<Arc<StatusView>>,
     proofs: Mutex<HashMap<(PlanName, StepName), Proof>>,
+    /// True while another member leads, and has had the time to be refused too without reporting that.
+    is_leader_able: Arc<AtomicBool>,
 }
 
 impl RouterProofs {
-    pub(super) fn new(clients: Arc<Clients>, status: watch::Receiver<Arc<StatusView>>) -> Self {
-        Self { clients, status, proofs: Mutex::default() }
+    pub(super) fn new(
+        clients: Arc<Clients>,
+        status: watch::Receiver<Arc<StatusView>>,
+        is_leader_able: Arc<AtomicBool>,
+    ) -> Self {
+        Self { clients, status, proofs: Mutex::default(), is_leader_able }
     }
 
     /// Makes every proof due. Each still counts until it can be renewed.
@@ -104,7 +111,17 @@ impl RouterProofs {
         readiness.verdict = combine(readiness.findings());
     }
 
+    /// Only the leader writes, so a former one would report its last refusal for ever. It must not forget that at once
+    /// either: it would look better than a leader that is refused too, and they would take turns.
+    fn forget_outdated_refusals(&self) {
+        if self.is_leader_able.load(Ordering::Relaxed) {
+            let is_refusal = |finding: &Finding| finding.verdict != Readiness::Ready;
+            lock(&self.proofs).retain(|_, proof| !proof.finding.as_ref().is_some_and(is_refusal));
+        }
+    }
+
     async fn prove(&self, key: (PlanName, StepName), route: &ActionSpec) -> Option<Finding> {
+        self.forget_outdated_refusals();
         let last = lock(&self.proofs).get(&key).cloned();
         if let Some(last) = last.as_ref().filter(|last| Instant::now() < last.valid_until) {
             return last.finding.clone();
@@ -166,6 +183,27 @@ fn needs_proof(spec: &ActionSpec) -> bool {
 mod tests {
     use super::*;
     use crate::api::sample;
+
+    #[test]
+    fn former_leader_keeps_a_refusal_until_the_leader_is_able() {
+        let (status, is_leader_able) =
+            (watch::channel(Arc::new(sample::healthy())).1, Arc::new(AtomicBool::new(false)));
+        let routers =
+            RouterProofs::new(Arc::new(Clients::new(&Default::default())), status, Arc::clone(&is_leader_able));
+        let findings = [
+            ("accepted", Finding::ready("update", Aspect::Permitted)),
+            ("refused", Finding::not_ready("update", Aspect::Permitted, "REFUSED")),
+        ];
+        for (step, finding) in findings {
+            let proof = Proof { finding: Some(finding), valid_until: Instant::now() };
+            lock(&routers.proofs).insert(("plan".into(), step.into()), proof);
+        }
+        routers.forget_outdated_refusals();
+        assert_eq!(lock(&routers.proofs).len(), 2);
+        is_leader_able.store(true, Ordering::Relaxed);
+        routers.forget_outdated_refusals();
+        assert_eq!(Vec::from_iter(lock(&routers.proofs).keys().map(|(_, step)| step.to_string())), ["accepted"]);
+    }
 
     #[test]
     fn nothing_is_written_while_the_daemon_keeps_its_hands_off() {
