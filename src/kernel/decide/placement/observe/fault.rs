@@ -10,13 +10,14 @@
 //!
 //! A standby whose application runs and fails its check is a matter for the guard on `requires`.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::placement::observe::parts::machines;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::service_state::{Database, Machines};
-use crate::decide::policy::{plan_duration, time_to_decide};
+use crate::decide::policy::{decide_by, plan_duration, time_to_decide};
 use crate::decide::regions::stored::{Direction, last_run_end};
 use crate::detect::detector::Detector;
 use crate::journal::state::incident::Incident;
@@ -57,18 +58,39 @@ pub(crate) fn settled_at(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettin
     Some(last_run_end(inputs, now, &scenario.service)? + scenario.confirm_for.get().max(MIN_SETTLING_TIME))
 }
 
-/// Returns the earliest time for the next move away from a failed application, if the last two were in vain.
-///
-/// A switchover interrupts the members that work, and a move whose fence fails interrupts the databases that it did fence.
-/// A third would probably fail like the others, so it is neither started nor asked for until half an RTO has passed
-/// (right.toml: "again and again"). An order is not held, nor a failover after the loss of a database.
+/// Returns the earliest time for the next move away from a failed application. That wait ends by itself.
 pub(crate) fn next_try_at(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Option<MonoTime> {
     let direction = Direction::at(inputs.settings, index)?;
-    let (service, rto) = (direction.service(), direction.scenario.rto.get());
     let incident = inputs.ledger.open_incident(&direction.scenario.name)?;
     if !is_application_failure(inputs, now, direction, incident) {
         return None;
     }
+    end_of_pause(inputs, now, direction, incident).max(end_of_first_start(inputs, now, direction, incident))
+}
+
+/// Returns the time until which an application may still come up where its unit has failed over.
+///
+/// It may only be slow. A further move would interrupt the other members, and begin its start anew. So without a standby
+/// that is seen to be healthy, it gets as long as a service alone: until the last moment for another move within the RTO.
+fn end_of_first_start(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, incident: &Incident) -> Option<MonoTime> {
+    // People must hear at once that the standby needs a reprotect, which harms no start.
+    let awaits_reprotect = inputs.ledger.active_run_of(direction.service()).is_none()
+        && Observed::new(inputs, now, direction).target() == Database::Standby
+        && !Observed::new(inputs, now, direction).target_follows();
+    if is_standby_healthy(inputs, now, direction) || awaits_reprotect {
+        return None;
+    }
+    let failover = failed_move(inputs, direction, incident).filter(|run| !run.is_switchover() && run.has_outage())?;
+    Some(now.mono_of(decide_by(inputs.settings, inputs.ledger, direction.scenario, failover.outage_start)))
+}
+
+/// Returns the end of the pause that follows two moves in vain.
+///
+/// A switchover interrupts the members that work, and a move whose fence fails interrupts the databases that it did fence.
+/// A third would probably fail like the others, so it is neither started nor asked for until half an RTO has passed
+/// (right.toml: "again and again"). An order is not held, nor a failover after the loss of a database.
+fn end_of_pause(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, incident: &Incident) -> Option<MonoTime> {
+    let (service, rto) = (direction.service(), direction.scenario.rto.get());
     // Any wait is over by then, and the runs of all services need not be read.
     last_run_end(inputs, now, service).filter(|at| now.mono < *at + rto / 2)?;
     let recent = inputs.ledger.runs.newest(None).take_while(|run| now.wall.since(run.started) < rto.saturating_mul(3));
@@ -146,7 +168,7 @@ pub(crate) fn unproven_benefit(inputs: Inputs<'_>, now: Now, index: ScenarioInde
     } else {
         return None;
     };
-    (!is_standby_healthy(inputs, now, direction) && !follows_failed_move(inputs, direction, incident)).then_some(doubt)
+    (!is_standby_healthy(inputs, now, direction) && failed_move(inputs, direction, incident).is_none()).then_some(doubt)
 }
 
 /// True if a move of this outage has started the application in the direction's `to`, and was given up before it got to the
@@ -186,26 +208,24 @@ pub(super) fn is_for_application(inputs: Inputs<'_>, run: &RunLedger) -> bool {
     earlier.find(|lead| lead.service == *service).is_some_and(|lead| lead.is_outage_switchover())
 }
 
-/// True if the outage is what a move has left behind. The rest of the unit has arrived, so that move could not be given up
+/// Returns the move that has left this outage behind. The rest of the unit has arrived, so that move could not be given up
 /// for another region, as that of one service would have been.
 ///
 /// After a planned move, the application worked in the old region until we stopped it, which speaks for the way back.
 /// Not so if another member's application had failed there: the unit would go back and forth between two outages.
 /// After a failover, it has never worked here, and each other region gets its one try.
-fn follows_failed_move(inputs: Inputs<'_>, direction: Direction<'_>, incident: &Incident) -> bool {
+fn failed_move<'a>(inputs: Inputs<'a>, direction: Direction<'_>, incident: &Incident) -> Option<Cow<'a, RunLedger>> {
     let way_here = |run: &RunLedger| {
         Direction::named(inputs.settings, inputs, &run.scenario)
             .filter(|way| way.service() == direction.service() && way.pair.to == direction.pair.from)
     };
     let runs = inputs.ledger.runs.newest(None);
     let mut recent = runs.take_while(|run| incident.opened.since(run.started) <= direction.scenario.rto.get());
-    recent.find(|run| !run.is_reinstatement() && run.may_have_promoted() && way_here(run).is_some()).is_some_and(
-        |run| {
-            let is_way_back = way_here(&run).is_some_and(|way| way.pair.from == direction.pair.to);
-            run.is_superseded()
-                && if run.is_switchover() { is_way_back && !is_for_application(inputs, &run) } else { !is_way_back }
-        },
-    )
+    recent.find(|run| !run.is_reinstatement() && run.may_have_promoted() && way_here(run).is_some()).filter(|run| {
+        let is_way_back = way_here(run).is_some_and(|way| way.pair.from == direction.pair.to);
+        run.is_superseded()
+            && if run.is_switchover() { is_way_back && !is_for_application(inputs, run) } else { !is_way_back }
+    })
 }
 
 /// Returns the time at which the standby's application recovered, if it failed during the same outage and the databases
