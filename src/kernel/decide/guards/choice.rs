@@ -8,14 +8,13 @@ use crate::decide::placement::amount::Amount;
 use crate::decide::placement::choices::TakenDown;
 use crate::decide::placement::decision::{Objection, failover_objection};
 use crate::decide::placement::observe::evidence::evidence;
-use crate::decide::placement::observe::parts::is_process_unread;
+use crate::decide::placement::observe::parts::{is_process_unread, start_awaited_until};
 use crate::decide::placement::observe::servers::foreign_record;
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::service_state::{ACTIVE, Database};
 use crate::decide::placement::work::has_cheaper_remedy;
 use crate::decide::policy::time_to_decide;
 use crate::decide::regions::stored::{Direction, active_directions};
-use crate::journal::state::run::RunLedger;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::response::guard_name::GuardName;
 use crate::model::{Hold, HumanDuration, Now, ServiceName};
@@ -34,10 +33,17 @@ pub(crate) fn choice_guard(cx: GuardContext<'_>, index: ScenarioIndex) -> Option
         assessment.member[ACTIVE].database == Database::Unknown
             && evidence(inputs, now, direction).source_before_run == Some(Database::Fenced)
     };
-    if inputs.ledger.newest_run_of(incident).is_some_and(RunLedger::is_superseded)
-        && (may_be_fenced() || is_process_unread(inputs, now, direction))
-    {
-        return Some(Guard::new(GuardName::Choice, Some(Hold::Confirming { until: now.wall })));
+    if let Some(given_up) = inputs.ledger.newest_run_of(incident).filter(|run| run.is_superseded()) {
+        if may_be_fenced() || is_process_unread(inputs, now, direction) {
+            return Some(Guard::new(GuardName::Choice, Some(Hold::Confirming { until: now.wall })));
+        }
+        // A start is quicker than any move, so it gets its chance also when the RTO has no time left.
+        if let Some(until) = start_awaited_until(inputs, now, direction, given_up).filter(|until| now.mono < *until)
+            && !assessment.member.is_failover_approved()
+        {
+            let hold = || Hold::Confirming { until: now.wall_of(until) };
+            return Some(Guard::timed(GuardName::Choice, now.mono, Some(until), hold));
+        }
     }
     if has_cheaper_remedy(&assessment.member, &assessment.decision) {
         let remaining = time_to_decide(inputs, now, scenario, incident);

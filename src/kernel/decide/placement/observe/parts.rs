@@ -1,17 +1,21 @@
 //! Compares the processes, applications and database names of a service with the state that they should be in.
 
+use std::time::Duration;
+
 use crate::decide::context::Inputs;
 use crate::decide::placement::observe::lost_primary::fails_for_lost_primary;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::service_state::{Database, Machines, Repair, StrayPart, Traffic};
 use crate::decide::policy::{effective_mode, plan_duration};
 use crate::decide::regions::stored::{Direction, last_run_end, open_incident};
-use crate::detect::detector::Detector;
 use crate::journal::state::run::RunLedger;
 use crate::model::AdjustmentKind::{Grow, Start, Stop};
 use crate::model::{Adjustment, Health, Mode, MonoTime, Now, Purpose, RegionName, ServiceName, Symptom, Truth};
 use crate::plan::fall_budget;
 use crate::plan::parts::{AsStandby, Process, stops_application};
+
+/// A stop in one region, a reading of both, and a start in the other take about this long.
+const MIN_TIME_TO_START: Duration = Duration::from_secs(30);
 
 /// Returns the change that starts the process in a region.
 pub(crate) fn start_of(process: &Process, region: &RegionName) -> Adjustment {
@@ -75,25 +79,37 @@ pub(crate) fn lacks_process(inputs: Inputs<'_>, now: Now, direction: Direction<'
     processes.any(|process| process.serves_clients && runs(inputs, now, service, process, region) == Truth::False)
 }
 
-/// True if a process that clients need may be stopped in the direction's `from`, and its probe is about to tell: it has not
-/// read the process since the last run, and the machines or the databases there answer.
+/// True if the machines in the direction's `from` answer, and a process that clients need has not been read since the last run.
 pub(crate) fn is_process_unread(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
     let (service, region) = (direction.service(), &direction.pair.from);
+    let mut processes = inputs.decider.parts().of(service).processes.iter();
+    machines(inputs, now, direction, region) == Machines::Answer
+        && processes.any(|process| {
+            let probe = process.probes.get(region).and_then(|probe| inputs.monitor.detector(probe));
+            process.serves_clients
+                && probe.is_some_and(|probe| probe.has_current_facts(now.mono))
+                && runs(inputs, now, service, process, region) == Truth::Unknown
+        })
+}
+
+/// Returns the time until which the processes get to be started in the direction's `from`, after a move was given up for that
+/// region and its databases take writes. They wait for the stop in the target, and for their own probe after a reboot.
+pub(crate) fn start_awaited_until(
+    inputs: Inputs<'_>,
+    now: Now,
+    direction: Direction<'_>,
+    given_up: &RunLedger,
+) -> Option<MonoTime> {
     let observed = Observed::new(inputs, now, direction);
-    let is_about_to_tell = |probe: &Detector| match observed.source_before_run().unwrap_or_else(|| observed.source()) {
-        Database::Absent => probe.has_current_facts(now.mono),
-        Database::Writable => {
-            let was_running = probe.has_current_facts(now.mono) && !probe.has(Symptom::Stopped);
-            !was_running && probe.attempted_at() < last_run_end(inputs, now, service)
-        }
-        _ => false,
-    };
-    inputs.decider.parts().of(service).processes.iter().any(|process| {
-        let probe = process.probes.get(region).and_then(|probe| inputs.monitor.detector(probe));
+    let may_be_stopped = |process: &Process| {
+        let probe = process.probes.get(&direction.pair.from).and_then(|probe| inputs.monitor.detector(probe));
         process.serves_clients
-            && probe.is_some_and(is_about_to_tell)
-            && runs(inputs, now, service, process, region) == Truth::Unknown
-    })
+            && probe.is_some_and(|probe| !probe.has_current_facts(now.mono) || probe.has(Symptom::Stopped))
+    };
+    let is_awaited = observed.source_before_run().unwrap_or_else(|| observed.source()) == Database::Writable
+        && inputs.decider.parts().of(direction.service()).processes.iter().any(may_be_stopped);
+    let (_, ended) = given_up.ended.filter(|_| is_awaited)?;
+    Some(now.mono_of(ended) + direction.scenario.confirm_for.get().max(MIN_TIME_TO_START))
 }
 
 /// True if the daemon is about to start the processes in the direction's `from`.
