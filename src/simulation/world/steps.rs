@@ -106,7 +106,8 @@ impl World<'_> {
     fn promotes_during_fence(&self, impact: &StepImpact) -> bool {
         let Some(&Change::Promote(server)) = impact.changes.first() else { return false };
         let mut accepted = self.pending.values().flatten().flat_map(|work| &work.changes);
-        self.databases[server].provider.is_some()
+        let own = &self.databases[server];
+        (own.provider.is_some() || own.probe.as_ref().is_some_and(|probe| self.model.layout.api_probes.contains(probe)))
             && accepted.any(|change| matches!(change, Change::Fence(own) if *own == server))
     }
 

@@ -283,6 +283,7 @@ impl<'a> Watch<'a> {
             MoveProgress::Overdue
         } else if is_stopped
             || self.is_target_failing_while_source_is_back()
+            || self.has_target_vanished()
             || self.router_failing_for().max(self.start_failing_for()) >= Some(self.patience(MIN_PATIENCE_WITH_CALL))
         {
             MoveProgress::Stuck
@@ -337,6 +338,18 @@ impl<'a> Watch<'a> {
         inputs.decider.state(direction.index).met_since.is_some_and(has_lasted)
             && self.observed().sources().any(is_silent)
             && self.observed().target() == Database::Standby
+    }
+
+    /// True if the target's provider has long been silent, and its application is not seen to work. It may be lost with its
+    /// region, and no probe will ever say that its database is down. No step there can advance either way.
+    fn has_target_vanished(self) -> bool {
+        let is_silent = |target: &Detector| {
+            target.health() == Some(Health::Unknown)
+                && target.is_api_silent()
+                && self.now.mono.since(target.since()) >= self.patience(MIN_PATIENCE_WITH_PROVIDER)
+        };
+        let observed = self.observed();
+        observed.targets().any(is_silent) && observed.names().application(&self.direction.pair.to) == Health::Down
     }
 
     fn patience(self, minimum: Duration) -> Duration {
@@ -447,7 +460,7 @@ impl<'a> Watch<'a> {
     /// application does not come up there, and a third region has a standby.
     ///
     /// The way on then leads through the target: the name follows the databases, the standby is pointed to them,
-    /// and the new outage is confirmed. An application that is only slow loses nothing by that.
+    /// and the new outage is confirmed. An application that is only slow keeps its time: see `fault::next_try_at`.
     fn detour(self) -> Duration {
         let Self { inputs, now, direction, .. } = self;
         let has_standby = || {
