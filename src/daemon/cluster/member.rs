@@ -255,9 +255,6 @@ impl ClusterMember {
         let ability = readiness.ability(driver.engine(), driver.now(), &status);
         self.peers().set_ability(driver.name(), ability.clone());
         let (own, now, members) = (ability.unwrap_or_default(), Instant::now(), self.roster.borrow().candidates());
-        let leader = status.members.as_ref().and_then(|all| all.leader.as_ref()).filter(|_| !driver.is_elected());
-        let leader = members.iter().find(|member| Some(&member.name) == leader);
-        readiness.record_able_leader(self.succession.track_leader(now, leader));
         // A policy that has changed for all must not make those look better that have yet to notice.
         if self.succession.has_new_obstacle(&members) && own.obstacle_count() == 0 && readiness.is_automatic() {
             readiness.request_check();

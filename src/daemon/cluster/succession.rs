@@ -48,7 +48,6 @@ pub(super) struct Succession {
     outdone_since: Option<Instant>,
     last_hand_over: Option<Instant>,
     most_obstacles: usize,
-    leader_able_since: Option<Instant>,
 }
 
 impl Succession {
@@ -72,13 +71,6 @@ impl Succession {
 
     pub(super) fn record_hand_over(&mut self, now: Instant) {
         (self.outdone_since, self.last_hand_over) = (None, Some(now));
-    }
-
-    /// Returns for how long the leader has reported no obstacle. `leader` is `None` unless another member leads.
-    pub(super) fn track_leader(&mut self, now: Instant, leader: Option<&Candidate>) -> Duration {
-        let is_able = leader.and_then(|leader| leader.ability.as_ref()).is_some_and(|own| own.obstacle_count() == 0);
-        self.leader_able_since = is_able.then(|| self.leader_able_since.unwrap_or(now));
-        self.leader_able_since.map_or(Duration::ZERO, |since| now - since)
     }
 
     /// True if some member reports more obstacles than any did at the last call.
@@ -127,15 +119,5 @@ mod tests {
         assert_eq!(succession.choose(at(4), &own, &better, &[]), None);
         assert_eq!(succession.choose(at(5), &own, &better, &[]), None);
         assert_eq!(succession.choose(at(6), &own, &equal, &[&"shop".into()]), Some(&"west".into()));
-    }
-
-    #[test]
-    fn leader_is_able_from_its_last_obstacle_on() {
-        let (mut succession, start) = (Succession::default(), Instant::now());
-        let mut able_for = |seconds, services: &[&str]| {
-            succession.track_leader(start + Duration::from_secs(seconds), Some(&member("west", services))).as_secs()
-        };
-        assert_eq!([able_for(0, &[]), able_for(5, &[]), able_for(6, &["shop"]), able_for(9, &[])], [0, 5, 0, 0]);
-        assert_eq!(succession.track_leader(start + Duration::from_secs(20), None), Duration::ZERO);
     }
 }

@@ -4,7 +4,6 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -80,7 +79,6 @@ struct Shared {
     unready_by_engine: Mutex<BTreeSet<ServiceName>>,
     store: watch::Receiver<StoreHealth>,
     store_check_requested: Arc<Notify>,
-    is_leader_able: Arc<AtomicBool>,
     /// A file on the disk of the journal.
     state_file: PathBuf,
 }
@@ -109,8 +107,7 @@ impl ReadinessMonitor {
             Arc::clone(&store_check_requested),
             store_tx,
         );
-        let is_leader_able = Arc::new(AtomicBool::new(false));
-        let routers = RouterProofs::new(Arc::clone(&clients), status.clone(), Arc::clone(&is_leader_able));
+        let routers = RouterProofs::new(Arc::clone(&clients), status.clone());
         let evaluator = Evaluator::new(clients, presented);
         let monitor = Self(Arc::new(Shared {
             evaluator,
@@ -123,7 +120,6 @@ impl ReadinessMonitor {
             unready_by_engine: Mutex::default(),
             store,
             store_check_requested,
-            is_leader_able,
             state_file: state_file.to_owned(),
         }));
         let task = ReadinessTask {
@@ -301,12 +297,6 @@ impl ReadinessMonitor {
     pub(crate) fn ability(&self, engine: &Engine, now: Now, status: &StatusView) -> Option<Ability> {
         let config = Arc::clone(&self.0.config.borrow());
         Knowledge::new((engine, now), &config, status, &self.results()).ability()
-    }
-
-    /// Records for how long another member has led without an obstacle. After two rounds it has tried the routers.
-    pub(crate) fn record_able_leader(&self, able_for: Duration) {
-        let two_rounds = self.0.config.borrow().table.every.get().saturating_mul(2);
-        self.0.is_leader_able.store(self.is_automatic() && able_for >= two_rounds, Ordering::Relaxed);
     }
 
     /// Returns the claims of each service, given what [`Self::status`] has returned.

@@ -2,9 +2,11 @@
 //!
 //! A name server answers queries whether or not the key may update its zone, and it has no simulator. So the leader
 //! writes the record back as it is: at the start, after a reload, on request and daily.
+//!
+//! A member that was refused while it led goes on trying as a follower. The leader's success says nothing about that member's
+//! key or address, so nothing else could end the refusal. The write cannot move traffic, whoever sends it and however late.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -31,15 +33,22 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 struct WhileQuiet {
     status: watch::Receiver<Arc<StatusView>>,
     plan: PlanName,
+    attempt: Attempt,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Attempt {
+    Routine,
+    AfterRefusal,
 }
 
 /// Returns why nothing may be written for this failover now.
-fn obstacle(status: &StatusView, plan: &PlanName) -> Option<&'static str> {
+fn obstacle(status: &StatusView, plan: &PlanName, attempt: Attempt) -> Option<&'static str> {
     let view = status.scenarios.iter().find(|view| view.plan.as_ref() == Some(plan));
     let leads = status.members.as_ref().is_none_or(|all| all.members.iter().any(|member| member.own && member.leads));
     if status.mode == Mode::AlertOnly || view.is_none_or(|view| view.mode == Mode::AlertOnly) {
         Some("in mode alert-only")
-    } else if !leads {
+    } else if !leads && attempt == Attempt::Routine {
         Some("by a member that does not lead")
     } else if status.paused_by.is_some() || !status.maintenance.is_empty() {
         Some("in a pause or a maintenance window")
@@ -52,7 +61,7 @@ fn obstacle(status: &StatusView, plan: &PlanName) -> Option<&'static str> {
 
 impl Authority for WhileQuiet {
     fn permit(&self, _: Epoch) -> Result<(), Denied> {
-        match obstacle(&self.status.borrow(), &self.plan) {
+        match obstacle(&self.status.borrow(), &self.plan, self.attempt) {
             Some(obstacle) => Err(Denied::StoreInDoubt(format!("nothing is written {obstacle}"))),
             None => Ok(()),
         }
@@ -78,17 +87,11 @@ pub(super) struct RouterProofs {
     clients: Arc<Clients>,
     status: watch::Receiver<Arc<StatusView>>,
     proofs: Mutex<HashMap<(PlanName, StepName), Proof>>,
-    /// True while another member leads, and has had the time to be refused too without reporting that.
-    is_leader_able: Arc<AtomicBool>,
 }
 
 impl RouterProofs {
-    pub(super) fn new(
-        clients: Arc<Clients>,
-        status: watch::Receiver<Arc<StatusView>>,
-        is_leader_able: Arc<AtomicBool>,
-    ) -> Self {
-        Self { clients, status, proofs: Mutex::default(), is_leader_able }
+    pub(super) fn new(clients: Arc<Clients>, status: watch::Receiver<Arc<StatusView>>) -> Self {
+        Self { clients, status, proofs: Mutex::default() }
     }
 
     /// Makes every proof due. Each still counts until it can be renewed.
@@ -111,23 +114,17 @@ impl RouterProofs {
         readiness.verdict = combine(readiness.findings());
     }
 
-    /// Only the leader writes, so a former one would report its last refusal for ever. It must not forget that at once
-    /// either: it would look better than a leader that is refused too, and they would take turns.
-    fn forget_outdated_refusals(&self) {
-        if self.is_leader_able.load(Ordering::Relaxed) {
-            let is_refusal = |finding: &Finding| finding.verdict != Readiness::Ready;
-            lock(&self.proofs).retain(|_, proof| !proof.finding.as_ref().is_some_and(is_refusal));
-        }
-    }
-
     async fn prove(&self, key: (PlanName, StepName), route: &ActionSpec) -> Option<Finding> {
-        self.forget_outdated_refusals();
         let last = lock(&self.proofs).get(&key).cloned();
         if let Some(last) = last.as_ref().filter(|last| Instant::now() < last.valid_until) {
             return last.finding.clone();
         }
         let subject = format!("update of {}", route.target);
-        let (finding, valid_for) = match self.write(&key, route).await {
+        let attempt = match last.as_ref().and_then(|last| last.finding.as_ref()) {
+            Some(finding) if finding.verdict != Readiness::Ready => Attempt::AfterRefusal,
+            _ => Attempt::Routine,
+        };
+        let (finding, valid_for) = match self.write(&key, route, attempt).await {
             Ok(Answer::HasNoWrite) => (None, VALID_FOR),
             Ok(Answer::Accepted) => {
                 let finding = Finding::ready(subject, Aspect::Permitted);
@@ -146,7 +143,12 @@ impl RouterProofs {
     }
 
     /// An error says why the router has given no answer.
-    async fn write(&self, (plan, step): &(PlanName, StepName), route: &ActionSpec) -> Result<Answer, String> {
+    async fn write(
+        &self,
+        (plan, step): &(PlanName, StepName),
+        route: &ActionSpec,
+        attempt: Attempt,
+    ) -> Result<Answer, String> {
         let action = build(&router_check(route), &self.clients).map_err(|error| error.to_string())?;
         let context = ActionContext {
             run: None,
@@ -154,14 +156,14 @@ impl RouterProofs {
             epoch: Epoch(0),
             attempt: 1,
             deadline: Instant::now() + TIMEOUT,
-            authority: Arc::new(WhileQuiet { status: self.status.clone(), plan: plan.clone() }),
+            authority: Arc::new(WhileQuiet { status: self.status.clone(), plan: plan.clone(), attempt }),
         };
         match action.observe(&context).await {
             Observed::Done { .. } => return Ok(Answer::HasNoWrite),
             Observed::NotDone { .. } => {}
             _ => return Err("the traffic provider cannot be read".into()),
         }
-        let obstacle = obstacle(&self.status.borrow(), plan);
+        let obstacle = obstacle(&self.status.borrow(), plan, attempt);
         if let Some(obstacle) = obstacle {
             return Err(format!("only a write shows whether it is allowed, and none is tried {obstacle}"));
         }
@@ -183,26 +185,24 @@ fn needs_proof(spec: &ActionSpec) -> bool {
 mod tests {
     use super::*;
     use crate::api::sample;
+    use kernel::report::view::MembershipView;
 
     #[test]
-    fn former_leader_keeps_a_refusal_until_the_leader_is_able() {
-        let (status, is_leader_able) =
-            (watch::channel(Arc::new(sample::healthy())).1, Arc::new(AtomicBool::new(false)));
-        let routers =
-            RouterProofs::new(Arc::new(Clients::new(&Default::default())), status, Arc::clone(&is_leader_able));
-        let findings = [
-            ("accepted", Finding::ready("update", Aspect::Permitted)),
-            ("refused", Finding::not_ready("update", Aspect::Permitted, "REFUSED")),
-        ];
-        for (step, finding) in findings {
-            let proof = Proof { finding: Some(finding), valid_until: Instant::now() };
-            lock(&routers.proofs).insert(("plan".into(), step.into()), proof);
-        }
-        routers.forget_outdated_refusals();
-        assert_eq!(lock(&routers.proofs).len(), 2);
-        is_leader_able.store(true, Ordering::Relaxed);
-        routers.forget_outdated_refusals();
-        assert_eq!(Vec::from_iter(lock(&routers.proofs).keys().map(|(_, step)| step.to_string())), ["accepted"]);
+    fn follower_writes_only_after_its_own_refusal() {
+        let mut status = sample::healthy();
+        (status.mode, status.scenarios[0].mode) = (Mode::Approve, Mode::Approve);
+        status.members = Some(MembershipView {
+            leader: Some("other".into()),
+            term: None,
+            trouble: None,
+            differences: Vec::new(),
+            without_cluster: false,
+            clocks: Vec::new(),
+            members: Vec::new(),
+        });
+        let plan = status.scenarios[0].plan.clone().unwrap();
+        assert_eq!(obstacle(&status, &plan, Attempt::Routine), Some("by a member that does not lead"));
+        assert_eq!(obstacle(&status, &plan, Attempt::AfterRefusal), None);
     }
 
     #[test]
@@ -213,7 +213,8 @@ mod tests {
         let is_permitted = |change: fn(&mut StatusView)| {
             let mut status = quiet.clone();
             change(&mut status);
-            WhileQuiet { status: watch::channel(Arc::new(status)).1, plan: plan.clone() }.permit(Epoch(0)).is_ok()
+            let (status, attempt) = (watch::channel(Arc::new(status)).1, Attempt::AfterRefusal);
+            WhileQuiet { status, plan: plan.clone(), attempt }.permit(Epoch(0)).is_ok()
         };
         assert!(is_permitted(|_| {}));
         assert!(!is_permitted(|status| status.mode = Mode::AlertOnly));
