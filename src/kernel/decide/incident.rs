@@ -7,6 +7,7 @@ use crate::decide::downtime::{Downtime, DowntimeLimits};
 use crate::decide::drills::stop_drill;
 use crate::decide::guards::correlate::better_scenario;
 use crate::decide::one_way::location::serving_since;
+use crate::decide::outage_start::start_of_outage;
 use crate::decide::outlook::incident_objectives;
 use crate::decide::regions::all_active::is_reopened;
 use crate::decide::replication::evidence::record_replication;
@@ -119,7 +120,7 @@ pub(crate) fn open_incident(
     if cx.journal.ledger().open_incident(&scenario.name).is_some() {
         return;
     }
-    let outage_start = cx.monitor.outage_start(&scenario.when, now.mono).unwrap_or(now.mono);
+    let outage_start = start_of_outage(cx.inputs(), now, scenario).unwrap_or(now.mono);
     let outage_start = outage_start.max(cx.decider.scenarios[index].silenced_until.unwrap_or(outage_start));
     let extent = cx.monitor.extent(&scenario.when, now.mono);
     let mut objectives = incident_objectives(cx.inputs(), scenario);

@@ -14,6 +14,7 @@ pub(crate) mod incident;
 pub(crate) mod maintenance;
 pub(crate) mod one_way;
 pub(crate) mod outage;
+pub(crate) mod outage_start;
 pub(crate) mod outlook;
 pub(crate) mod placement;
 pub(crate) mod policy;

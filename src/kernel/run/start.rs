@@ -2,6 +2,7 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
+use crate::decide::outage_start::start_of_outage;
 use crate::decide::placement::observe::control::take_control;
 use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::observe::fault::lossless_plan;
@@ -96,7 +97,7 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, 
     }
     let outage_start = match incident {
         Some(incident) => incident.outage_start,
-        None => cx.monitor.outage_start(&scenario.when, now.mono).map_or(now.wall, |at| now.wall_of(at)),
+        None => start_of_outage(cx.inputs(), now, scenario).map_or(now.wall, |at| now.wall_of(at)),
     };
     let predicted = cx.monitor.predicted_loss(scenario, now.mono).ok().flatten().map(|(loss, _)| loss);
     let predicted_writes = cx.monitor.predicted_writes(scenario, now.mono);

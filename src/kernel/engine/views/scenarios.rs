@@ -10,6 +10,7 @@ use crate::decide::guards::correlate::explain_choice;
 use crate::decide::guards::evaluate::all_guards;
 use crate::decide::guards::guard::{Guard, GuardContext};
 use crate::decide::guards::limits::restraint;
+use crate::decide::outage_start::start_of_outage;
 use crate::decide::placement::advice::choice_views;
 use crate::decide::placement::alert_state::Notified;
 use crate::decide::placement::observe::fault::unproven_benefit;
@@ -37,7 +38,7 @@ pub(crate) fn scenario_view(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) 
         None if scenario.regions.is_some() && truth == Truth::False => {
             inputs.decider.notified.get(&scenario.service).and_then(Notified::reported_outage).map(|at| now.wall_of(at))
         }
-        None => inputs.monitor.outage_start(&scenario.when, now.mono).map(|at| now.wall_of(at)),
+        None => start_of_outage(inputs, now, scenario).map(|at| now.wall_of(at)),
     };
     let loss = inputs.monitor.predicted_loss(scenario, now.mono).ok().flatten().map(|(loss, _)| loss);
     let plan = scenario.plan.as_ref().and_then(|plan| inputs.settings.plan(plan));
