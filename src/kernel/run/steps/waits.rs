@@ -29,7 +29,7 @@ use crate::run::context::RunContext;
 use crate::run::guards::evaluate::{CheckContext, RunGuards};
 use crate::run::state::driver::Driver;
 use crate::run::steps::end::fail_step;
-use crate::run::steps::retry::time_limit;
+use crate::run::steps::retry::{is_optional, time_limit};
 use crate::wording::endings::AbortReason;
 use crate::wording::steps::StepFailure;
 
@@ -141,10 +141,15 @@ pub(super) fn awaits_decision(inputs: Inputs<'_>, now: Now, run: &RunLedger, ste
         || now.wall.since(run.ready_at(step)) < confirm_for.unwrap_or_default() + FIRST_ACCEPTANCE * 2
 }
 
-/// True if the steps that hold up the run only bring up its own application. Any other may be what makes a promotion
-/// safe, such as a required fence, so only a name moves without it.
+/// True if the steps that hold up the run only bring up its own application, or are stopped because that fails. Any other may
+/// be what makes a promotion safe, such as a required fence, so only a name moves without it.
 pub(super) fn awaits_only_application(ledger: &Ledger, driver: &Driver, run: &RunLedger) -> bool {
-    free_steps(ledger, driver, run).map(|step| &run.plan.steps[step]).all(|step| match &step.work {
+    let is_stopped_for_it = |step: StepIndex| {
+        is_optional(&run.plan.steps[step])
+            && run.guard_stop(step).is_some_and(|stop| stop.reason == StopReason::TargetDown)
+    };
+    let others = free_steps(ledger, driver, run).filter(|step| !is_stopped_for_it(*step));
+    others.map(|step| &run.plan.steps[step]).all(|step| match &step.work {
         Work::Action(spec) => {
             spec.effect == EffectKind::Scale
                 && !step.terms.adjustment().is_some_and(|own| own.change == AdjustmentKind::Stop)
