@@ -23,8 +23,8 @@ use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{
-    self, AdjustmentKind, Applied, EffectKind, Gate, GuardStop, Health, MonoTime, Now, ProbeName, Purpose, StepEnd,
-    StopReason, Truth, WallTime, Work,
+    self, AdjustmentKind, Applied, EffectKind, Gate, GuardStop, Health, MonoTime, Now, ProbeName, Purpose, Step,
+    StepEnd, StopReason, Truth, WallTime, Work,
 };
 use crate::plan::longest_ttl;
 use crate::plan::router_check::is_router_check;
@@ -321,9 +321,23 @@ impl<'a> Watch<'a> {
 
     /// True if the run has nothing to do but wait for health checks, and those have had their time.
     fn awaits_only_failing_checks(self) -> bool {
+        self.awaits_only(|step| matches!(step.work, Work::VerifyProbe { .. }))
+    }
+
+    /// The same for all steps that bring the application up. One that crashes never gets as far as its health check.
+    fn awaits_only_failing_application(self) -> bool {
+        self.awaits_only(|step| {
+            let change = step.terms.adjustment().map(|own| own.change);
+            matches!(step.work, Work::VerifyProbe { .. })
+                || matches!(change, Some(AdjustmentKind::Start | AdjustmentKind::Grow))
+        })
+    }
+
+    /// True if all open steps are of one kind, and have had their time.
+    fn awaits_only(self, is_of_kind: impl Fn(&Step) -> bool) -> bool {
         let is_failing = |step: StepIndex| {
             let allowed = overrun_time(self.inputs, self.run, step).max(self.patience(MIN_PATIENCE_WITH_STEP));
-            matches!(self.run.plan.steps[step].work, Work::VerifyProbe { .. }) && self.open_for(step) >= allowed
+            is_of_kind(&self.run.plan.steps[step]) && self.open_for(step) >= allowed
         };
         self.open_steps().map(is_failing).min() == Some(true)
     }
@@ -341,15 +355,24 @@ impl<'a> Watch<'a> {
     }
 
     /// True if the target's provider has long been silent, and its application is not seen to work. It may be lost with its
-    /// region, and no probe will ever say that its database is down. No step there can advance either way.
+    /// region, and no probe will ever say that its database is down.
+    ///
+    /// A promotion that the provider has accepted gets its time. It goes on if only the daemon is cut off, and any other
+    /// choice would begin from nothing.
     fn has_target_vanished(self) -> bool {
+        let (run, observed) = (self.run, self.observed());
         let is_silent = |target: &Detector| {
             target.health() == Some(Health::Unknown)
                 && target.is_api_silent()
                 && self.now.mono.since(target.since()) >= self.patience(MIN_PATIENCE_WITH_PROVIDER)
         };
-        let observed = self.observed();
-        observed.targets().any(is_silent) && observed.names().application(&self.direction.pair.to) == Health::Down
+        let is_on_time = |step: StepIndex| {
+            matches!(run.steps[step].state, StepState::Applied(Applied::Accepted { .. }))
+                && self.open_for(step) < run.plan.steps[step].estimate.get()
+        };
+        observed.targets().any(is_silent)
+            && observed.names().application(&self.direction.pair.to) != Health::Up
+            && !run.promotions().any(is_on_time)
     }
 
     fn patience(self, minimum: Duration) -> Duration {
@@ -467,7 +490,8 @@ impl<'a> Watch<'a> {
             let mut others = active_directions(inputs.settings, inputs, direction.service()).into_iter();
             others.any(|other| Observed::new(inputs, now, other).target() == Database::Standby)
         };
-        if !self.awaits_only_failing_checks() || arrived_member(inputs, now, direction).is_none() || !has_standby() {
+        if !self.awaits_only_failing_application() || arrived_member(inputs, now, direction).is_none() || !has_standby()
+        {
             return Duration::ZERO;
         }
         let plans = [&direction.scenario.plan, &direction.pair.reprotect].into_iter().flatten();
