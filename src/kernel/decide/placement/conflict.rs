@@ -47,8 +47,9 @@ pub(super) fn conflict(member: &ServiceState, id: RegionId, action: Action) -> O
             MoveProgress::Halted => member.router == Router::Fails,
             _ => true,
         };
-        // Once the clients have been sent, the move finishes as long as its target is there.
-        let may_not_finish = current.stage < MoveStage::Routed || region.seems_lost();
+        // Once the clients have been sent, the move finishes as long as its target is there. One that is only out of
+        // sight may be serving them.
+        let may_not_finish = current.stage < MoveStage::Routed || region.database == Database::Down;
         // Just after a restart, nothing is known yet about the ways out.
         let is_observed = region.database != Database::Unknown || region.seems_lost();
         let needs_operator = is_observed
@@ -246,14 +247,16 @@ mod tests {
     }
 
     #[test]
-    fn a_move_to_a_silent_provider_is_stuck_once_the_application_fails_there() {
-        let with = |application| {
-            let mut service = with_west(Region { application, ..Region::new(Database::Unknown, Traffic::Here) });
-            service.regions[ACTIVE.0] = Region::new(Database::Fenced, Traffic::Elsewhere);
-            service.run = Some(Run::Move(moving(MoveKind::Ordered, MoveStage::Routed, MoveProgress::Overdue)));
+    fn a_move_to_a_silent_provider_is_stuck_if_the_application_fails_and_no_client_was_sent() {
+        let with = |application, stage| {
+            let mut service = with_west(Region { application, ..Region::new(Database::Unknown, Traffic::Elsewhere) });
+            service.regions[ACTIVE.0].database = Database::Fenced;
+            service.run = Some(Run::Move(moving(MoveKind::Ordered, stage, MoveProgress::Overdue)));
             in_west(&service)
         };
-        assert_eq!((with(Application::Unknown), with(Application::Down)), (None, Some(Conflict::MoveIsStuck)));
+        assert_eq!(with(Application::Down, MoveStage::Promoted), Some(Conflict::MoveIsStuck));
+        assert_eq!(with(Application::Unknown, MoveStage::Promoted), None);
+        assert_eq!(with(Application::Down, MoveStage::Routed), None);
     }
 
     #[test]

@@ -357,22 +357,18 @@ impl<'a> Watch<'a> {
     /// True if the target's provider has long been silent, and its application is not seen to work. It may be lost with its
     /// region, and no probe will ever say that its database is down.
     ///
-    /// A promotion that the provider has accepted gets its time. It goes on if only the daemon is cut off, and any other
-    /// choice would begin from nothing.
+    /// That counts only until a promotion is sent. Perhaps only the daemon is cut off, and then the promotion goes on, clients
+    /// may write there, and the way back takes longer than the rest of the move.
     fn has_target_vanished(self) -> bool {
-        let (run, observed) = (self.run, self.observed());
         let is_silent = |target: &Detector| {
             target.health() == Some(Health::Unknown)
                 && target.is_api_silent()
                 && self.now.mono.since(target.since()) >= self.patience(MIN_PATIENCE_WITH_PROVIDER)
         };
-        let is_on_time = |step: StepIndex| {
-            matches!(run.steps[step].state, StepState::Applied(Applied::Accepted { .. }))
-                && self.open_for(step) < run.plan.steps[step].estimate.get()
-        };
-        observed.targets().any(is_silent)
+        let observed = self.observed();
+        !self.run.may_have_promoted()
+            && observed.targets().any(is_silent)
             && observed.names().application(&self.direction.pair.to) != Health::Up
-            && !run.promotions().any(is_on_time)
     }
 
     fn patience(self, minimum: Duration) -> Duration {
