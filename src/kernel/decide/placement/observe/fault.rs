@@ -71,7 +71,8 @@ pub(crate) fn next_try_at(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) ->
 /// Returns the time until which an application may still come up where its unit has failed over.
 ///
 /// It may only be slow. A further move would interrupt the other members, and begin its start anew. So without a standby
-/// that is seen to be healthy, it gets as long as a service alone: until the last moment for another move within the RTO.
+/// that is seen to be healthy, it gets as long as a service alone: until the last moment at which another move, and the
+/// caches of resolvers, meet the RTO. A step that has run into its timeout has had its time.
 fn end_of_first_start(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, incident: &Incident) -> Option<MonoTime> {
     // People must hear at once that the standby needs a reprotect, which harms no start.
     let awaits_reprotect = inputs.ledger.active_run_of(direction.service()).is_none()
@@ -80,8 +81,12 @@ fn end_of_first_start(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, in
     if is_standby_healthy(inputs, now, direction) || awaits_reprotect {
         return None;
     }
-    let failover = failed_move(inputs, direction, incident).filter(|run| !run.is_switchover() && run.has_outage())?;
-    Some(now.mono_of(decide_by(inputs.settings, inputs.ledger, direction.scenario, failover.outage_start)))
+    let has_given_up_start =
+        |run: &RunLedger| run.steps.iter().any(|step| matches!(step.state, StepState::Parked { .. }));
+    let failover = failed_move(inputs, direction, incident)
+        .filter(|run| !run.is_switchover() && run.has_outage() && !has_given_up_start(run))?;
+    let last_moment = decide_by(inputs.settings, inputs.ledger, direction.scenario, failover.outage_start);
+    Some(now.mono_of(last_moment.minus(inputs.decider.cache_time(direction.scenario.plan.as_ref()?))))
 }
 
 /// Returns the end of the pause that follows two moves in vain.
