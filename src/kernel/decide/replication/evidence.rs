@@ -106,7 +106,11 @@ pub(crate) fn record_replication(cx: &mut DecideContext<'_>, now: Now, scenario:
 pub(crate) fn record_first_failure(cx: &mut DecideContext<'_>, now: Now, directions: &[Direction<'_>]) {
     let (Some(first), inputs) = (directions.first(), cx.inputs()) else { return };
     let has_begun_to_fail = |primary: &Detector| {
-        primary.health() == Some(Health::Up) && primary.in_doubt() && primary.role() == Some(Role::Primary)
+        let is_in_doubt = primary.health() == Some(Health::Up) && primary.in_doubt();
+        // A provider's API is lost with its region, so no attempt ever says that the database has failed.
+        let has_fallen_silent =
+            primary.is_api_silent() && primary.last_up.is_some_and(|at| now.mono.since(at) <= MAX_EVIDENCE_AGE);
+        (is_in_doubt || has_fallen_silent) && primary.role() == Some(Role::Primary)
     };
     let mut primaries =
         first.scenario.replication.iter().filter_map(|pair| inputs.monitor.primary_of(first.scenario, pair));
