@@ -72,6 +72,7 @@ impl From<StoredRoles> for ServiceRoles {
             lagging: Vec::new(),
             shares_server_with: Default::default(),
             promoted_logs: Vec::new(),
+            servers_with_epoch: BTreeSet::new(),
         }
     }
 }

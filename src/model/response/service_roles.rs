@@ -59,6 +59,10 @@ pub struct ServiceRoles {
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     #[doc(hidden)]
     pub identities: BTreeSet<String>,
+    /// The active databases without an identity that have shown the epoch of a promotion.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    #[doc(hidden)]
+    pub servers_with_epoch: BTreeSet<ProbeName>,
     /// The move of a database that this service shares.
     #[doc(hidden)]
     pub shared_move: Option<SharedMove>,
@@ -161,6 +165,7 @@ impl ServiceRoles {
             fuller_copies: BTreeSet::new(),
             test_copies: BTreeSet::new(),
             identities: BTreeSet::new(),
+            servers_with_epoch: BTreeSet::new(),
             shared_move: None,
             asked_in_auto: None,
             fenced_by: None,

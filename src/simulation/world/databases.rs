@@ -319,8 +319,9 @@ impl Databases {
 
     /// Replaces a server with a primary that has no data.
     pub(super) fn recreate_empty(&mut self, server: ServerId) {
-        // The probe of MySQL remembers the source of a replica, and reports how much the server has of it.
-        let has_known_source = self[server].source.is_some() && self[server].software == Software::Mysql;
+        // The probe of MySQL remembers a server's last source, and reports how much the server has of it.
+        let has_had_source = self[server].source.is_some() || self[server].promoted_at.is_some();
+        let has_known_source = has_had_source && self[server].software == Software::Mysql;
         self.destroy_from(server, 0);
         self.detach(server);
         let own = &mut self.servers[server];

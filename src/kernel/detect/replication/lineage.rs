@@ -175,6 +175,11 @@ impl Detector {
         self.facts.as_ref().is_some_and(|facts| facts.keys.is_some())
     }
 
+    /// True for a server whose log has positions, but which reports neither an identity nor a number of keys, such as MySQL.
+    pub(crate) fn has_only_positions(&self) -> bool {
+        self.cluster.is_none() && !self.has_keys() && self.facts.as_ref().is_some_and(|facts| facts.offset.is_some())
+    }
+
     /// Restates a difference of this server's offsets, given as bytes, in the unit that the server reports.
     pub(crate) fn in_own_unit(&self, writes: Writes) -> Writes {
         match self.facts.as_ref().map(|facts| facts.offset_unit) {

@@ -13,7 +13,7 @@ use crate::detect::replication::setback::SetbackKind;
 use crate::journal::state::run::RunLedger;
 use crate::model::response::service_roles::PendingReason;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{Importance, Now, RegionName, Role};
+use crate::model::{Epoch, Importance, Now, RegionName, Role, ServiceRoles};
 use crate::wording::ServiceFact;
 
 pub(super) fn data(inputs: Inputs<'_>, observed: Observed<'_>, direction: Direction<'_>) -> Data {
@@ -58,6 +58,37 @@ pub(crate) fn track_identities(cx: &mut DecideContext<'_>, now: Now, directions:
     if is_confirmed || roles.identities.is_empty() {
         first.update_roles(cx, now, |roles| roles.identities = identities);
     }
+}
+
+/// Records which of the active databases without an identity hold an epoch. MySQL keeps it in a table, so a server that loses
+/// it has lost its data. Nothing else may show that before the other regions have been rejoined.
+pub(crate) fn track_servers_with_epoch(cx: &mut DecideContext<'_>, now: Now, directions: &[Direction<'_>]) {
+    let (Some(&first), inputs) = (directions.first(), cx.inputs()) else { return };
+    let Some(roles) = inputs.ledger.roles.get(first.service()) else { return };
+    // A standby that follows confirms a server without one, as after a restore.
+    let is_confirmed = || {
+        roles.fuller_copies.is_empty()
+            && directions.iter().any(|direction| Observed::new(inputs, now, *direction).target_follows())
+    };
+    let has_epoch = |server: &&Detector| match server.epoch() {
+        Some(Epoch(0)) => roles.servers_with_epoch.contains(&server.settings.name) && !is_confirmed(),
+        Some(_) => server.has_only_positions(),
+        None => roles.servers_with_epoch.contains(&server.settings.name),
+    };
+    let observed = Observed::new(inputs, now, first);
+    let servers: BTreeSet<_> =
+        observed.sources().filter(has_epoch).map(|server| server.settings.name.clone()).collect();
+    if servers != roles.servers_with_epoch && observed.source() == Database::Writable {
+        first.update_roles(cx, now, |roles| roles.servers_with_epoch = servers);
+    }
+}
+
+/// True if a primary without an identity has lost what it had at its promotion. Every other region may then have more.
+fn has_lost_promoted_data(roles: &ServiceRoles, primary: &Detector) -> bool {
+    let has_lost_epoch = primary.epoch() == Some(Epoch(0)) && roles.servers_with_epoch.contains(&primary.settings.name);
+    // A promotion by hand leaves no epoch.
+    let has_gone_back = primary.setback.is_some() && primary.has_lost_replayed_data();
+    primary.has_only_positions() && (has_lost_epoch || has_gone_back)
 }
 
 /// Returns the identities of the databases in the direction's `to`, for the record of a move that has arrived there.
@@ -144,7 +175,8 @@ fn sources_with_lost_data<'a>(inputs: Inputs<'a>, now: Now, direction: Direction
     }
     // After a failover, the other regions are expected to have writes that the active one lacks.
     let was_standby = direction.pending(inputs.ledger).is_none_or(|pending| pending.reason == PendingReason::Lost);
-    let recorded = inputs.ledger.roles.get(direction.service()).map(|roles| &roles.identities);
+    let roles = inputs.ledger.roles.get(direction.service());
+    let recorded = roles.map(|roles| &roles.identities);
     let is_among = |server: &Detector, identities: &BTreeSet<String>| {
         server.cluster.as_ref().is_some_and(|identity| identities.contains(identity))
     };
@@ -159,7 +191,9 @@ fn sources_with_lost_data<'a>(inputs: Inputs<'a>, now: Now, direction: Direction
             _ => target.role() == Some(Role::Replica) || target.epoch() > source.epoch(),
         };
         let has_lost_log = is_copy && same_cluster(source, target) && has_lost_log_of(source, target);
-        was_replaced_beside(source, target, is_original) || has_lost_log
+        was_replaced_beside(source, target, is_original)
+            || has_lost_log
+            || (!was_standby && roles.is_some_and(|roles| has_lost_promoted_data(roles, source)))
     });
     lost.map(|(source, _)| source).collect()
 }

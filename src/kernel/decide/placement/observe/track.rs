@@ -3,7 +3,9 @@
 use crate::decide::context::DecideContext;
 use crate::decide::placement::observe::control::{forget_removed, track_control};
 use crate::decide::placement::observe::fences::forget_lifted_fence;
-use crate::decide::placement::observe::identity::{report_replaced_database, track_fuller_copy, track_identities};
+use crate::decide::placement::observe::identity::{
+    report_replaced_database, track_fuller_copy, track_identities, track_servers_with_epoch,
+};
 use crate::decide::placement::observe::promoted_logs::track_promoted_logs;
 use crate::decide::placement::observe::standby::track_standby;
 use crate::decide::placement::observe::worsening::track_working_parts;
@@ -28,5 +30,6 @@ pub(crate) fn track_evidence(cx: &mut DecideContext<'_>, now: Now, directions: &
     record_first_failure(cx, now, directions);
     track_promoted_logs(cx, now, directions);
     track_identities(cx, now, directions);
+    track_servers_with_epoch(cx, now, directions);
     track_working_parts(cx, now, directions);
 }
