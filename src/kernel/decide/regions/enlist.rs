@@ -69,7 +69,10 @@ pub(crate) fn join_unit(cx: &mut DecideContext<'_>, now: Now, direction: Directi
         // Whoever has asked for the switchover has asked for the rejoin, and the way back needs it.
         pending.consent = Consent::Given;
     }
-    compare_after_move(cx, now, direction, direction.pair.switchover.as_ref());
+    // A start waits for the stop in the old region. If that region is lost, the stop gets only as long as in a failover.
+    let has_failed_over = lead.is_some_and(|lead| !lead.is_switchover());
+    let plan = if has_failed_over { &direction.scenario.plan } else { &direction.pair.switchover };
+    compare_after_move(cx, now, direction, plan.as_ref());
     if store_roles(cx, now, service, roles) {
         let subject = ServiceFact::RunsWithUnit { region: &direction.pair.to }.of(service.as_str());
         direction.notify(cx, now, Importance::Info, subject);
