@@ -146,6 +146,9 @@ impl SlowStep<'_> {
             Self::NotStarted(name) => format!("{name} has not started"),
             Self::WaitsFor { name, run } => format!("{name} waits for run {run}"),
             Self::Stopped(name) => format!("{name} is stopped"),
+            Self::Running { name, taken, expected, last_error: None } if taken <= expected => {
+                format!("{name} is under way, and takes about {}", format_span(expected))
+            }
             Self::Running { name, taken, expected, last_error } => format!(
                 "{name} has taken {} instead of {}{}",
                 format_span(taken),

@@ -87,7 +87,7 @@ impl fmt::Display for Hold {
             Self::AlreadyRun { run, left: true } => {
                 write!(f, "run {run} failed the service over, and it has not been moved back since")
             }
-            Self::NoAnswer => f.write_str("the approval request expired, and on_no_answer is \"hold\""),
+            Self::NoAnswer => f.write_str("the time for an approval has run out, and on_no_answer is \"hold\""),
             Self::Denied { by } => write!(f, "denied by {by}"),
             Self::Tilt { until } => {
                 write!(f, "tilt until {until}: the clock jumped or the loop stalled", until = format_dated(*until))

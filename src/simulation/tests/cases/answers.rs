@@ -228,14 +228,14 @@ fn late_approval_is_asked_for_again_when_its_switchover_is_given_up() {
     let mut case = broken_application(Mode::Approve);
     case.expect(20, |case| case.pages("failoverd approve") == 1);
     case.run_until_time(case.deadline());
-    case.expect(10, |case| case.pages("the approval request expired") == 1);
+    case.expect(10, |case| case.pages("for an approval has run out") == 1);
     case.step("grow", "is not confirmed");
     case.step("fence", "hangs");
     case.obey_page();
     case.lose(A);
     case.expect(60, |case| case.pages("is lost too") == 1);
     case.repair_calls();
-    case.expect(30, |case| case.pages("the approval request expired") == 2);
+    case.expect(30, |case| case.pages("for an approval has run out") == 2);
     case.obey_page();
     case.expect(30, |case| case.serves(SHOP, B));
 }

@@ -263,7 +263,7 @@ fn approval_just_before_the_deadline_is_within_the_rpo() {
 #[test]
 fn printed_command_works_ten_minutes_later() {
     // The loss is above the RPO at once, or passes it after the request has expired.
-    for (mode, lag, page) in [(Mode::Auto, 700, "above the RPO"), (Mode::Approve, 400, "request expired")] {
+    for (mode, lag, page) in [(Mode::Auto, 700, "above the RPO"), (Mode::Approve, 400, "has run out")] {
         let mut case = silent_region(mode, lag);
         case.expect(300, |case| case.pages(page) == 1);
         let newest = case.notices().iter().rfind(|notice| notice.subject.contains(page)).expect("the page");
