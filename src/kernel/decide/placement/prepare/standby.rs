@@ -63,14 +63,15 @@ pub(crate) fn prepare_standby_work(
 ) -> Option<Operation> {
     let (inputs, direction) = (cx.inputs(), assessment.direction(region));
     let pending = direction.pending(inputs.ledger).cloned().unwrap_or_default();
+    // An operator may have started it for any service of a shared database.
+    if let Some(run) = overtaken_reprotect(inputs, direction) {
+        return Some(give_way(run, &AbortReason::EpochRaised));
+    }
     // The other services of a shared database wait until it follows. Their runs are for their compute and their steps.
     let is_left_to_keeper = !direction.is_keeper(inputs)
         && (next == StandbyWork::Fence || !evidence(inputs, now, direction).target_follows);
     if is_left_to_keeper || inputs.ledger.active_run_of(&direction.fence_lane()).is_some() {
         return None;
-    }
-    if let Some(run) = overtaken_reprotect(inputs, direction) {
-        return Some(give_way(run, &AbortReason::EpochRaised));
     }
     let fence_at = fence_due(inputs, now, direction, &pending, next);
     let reprotect_at = reprotect_due(inputs, now, direction, &pending);
