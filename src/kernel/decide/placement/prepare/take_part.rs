@@ -60,9 +60,11 @@ fn catch_up_with_unit(
     direction: Direction<'_>,
 ) -> Option<PreparedRun> {
     let (inputs, observed) = (cx.inputs(), evidence(cx.inputs(), now, direction));
-    let is_name_left = direction.was_tried(inputs, &[direction])
-        && observed.source == Database::Down
-        && observed.source_traffic == Traffic::Here;
+    // A service in a maintenance window has no incident, although an order for its unit takes it along.
+    let own_part = direction.roles(inputs.ledger).shared_move.and_then(|shared| inputs.ledger.runs.get(&shared.run?));
+    let was_given_up = direction.was_tried(inputs, &[direction])
+        || own_part.is_some_and(|run| run.is_superseded() && run.scenario == direction.scenario.name);
+    let is_name_left = was_given_up && observed.source == Database::Down && observed.source_traffic == Traffic::Here;
     join_unit(cx, now, direction);
     let inputs = cx.inputs();
     // In mode `auto`, the unit is about to go on to a third region if the application works there, or waits to be started.
