@@ -215,21 +215,26 @@ pub(crate) struct Dilemma<'a> {
     pub(crate) step: &'a StepName,
     /// The target region, if it is down with writes of its own.
     pub(crate) written_target: Option<&'a RegionName>,
+    /// True if customers are served, and the move has changed nothing yet.
+    pub(crate) is_served: bool,
 }
 
 impl fmt::Display for Dilemma<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { hazard, run, step, written_target } = self;
+        let Self { hazard, run, step, written_target, is_served } = self;
         let to_continue = hazard.cost_to_continue();
         let to_stay = match written_target {
             Some(target) => format!("gives up {target}, and whatever was written there"),
             None => hazard.cost_to_stay(),
         };
-        write!(
-            f,
-            "{hazard}. Continue (`failoverd step approve {step} --run {run}`): {to_continue}. Stay (`failoverd abort \
-             {run}`): {to_stay}"
-        )
+        let go_on = format!("Continue (`failoverd step approve {step} --run {run}`): {to_continue}");
+        let stay = format!("Stay (`failoverd abort {run}`): {to_stay}");
+        // The first command never takes away the database to which customers write.
+        if *is_served && matches!(hazard, Hazard::TargetLags { .. } | Hazard::InSeveralDatabases { .. }) {
+            write!(f, "{hazard}. {stay}. {go_on}")
+        } else {
+            write!(f, "{hazard}. {go_on}. {stay}")
+        }
     }
 }
 

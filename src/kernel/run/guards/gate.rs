@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::decide::placement::advice::{with_alternatives, with_outage};
 use crate::decide::placement::observe::assess;
 use crate::decide::placement::observe::control::other_daemon;
-use crate::decide::placement::service_state::Writes;
+use crate::decide::placement::service_state::{ACTIVE, MoveStage, Writes};
 use crate::detect::detector::Detector;
 use crate::event::EngineEffect;
 use crate::journal::state::ledger::Ledger;
@@ -213,12 +213,16 @@ fn stop_run(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepI
     let step = cx.journal.run(&run).plan.steps[index].name.clone();
     let Objection { stop, hazard, .. } = objection;
     let assessment = assess(cx.settings, cx.inputs(), now, &cx.journal.run(&run).service);
+    let is_served = assessment.as_ref().is_some_and(|assessment| {
+        let member = &assessment.member;
+        member.serves(ACTIVE) && member.current_move().is_some_and(|current| current.stage == MoveStage::Preparing)
+    });
     let written_target = assessment.and_then(|assessment| {
         let to = assessment.member.current_move()?.to;
         (assessment.member[to].extra != Writes::None).then(|| assessment.name(to))
     });
     let written_target = written_target.filter(|_| stop.reason == StopReason::TargetDown);
-    let reason = Dilemma { hazard, run: &run, step: &step, written_target }.to_string();
+    let reason = Dilemma { hazard, run: &run, step: &step, written_target, is_served }.to_string();
     driver.steps[index].state = ActivityState::Idle;
     let choices = with_alternatives(cx.inputs(), now, cx.journal.run(&run), &reason);
     let subject = RunFact::Stopped { step: &step_title(cx.journal.run(&run), index), stop: &choices }.of(&run);

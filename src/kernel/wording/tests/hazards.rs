@@ -52,7 +52,8 @@ fn every_hazard() {
         FenceFailed { fence: "fence".into(), source: "shop-db-east".into() },
     ];
     let (run, step, west) = (&"RUN-20261230-001".into(), &"promote".into(), &"west".into());
-    let written = Dilemma { hazard: &TargetUnread { target: target() }, run, step, written_target: Some(west) };
+    let written =
+        Dilemma { hazard: &TargetUnread { target: target() }, run, step, written_target: Some(west), is_served: false };
     let missing = [
         MissingEvidence::FreshResults,
         MissingEvidence::ScenarioRemoved,
@@ -63,7 +64,9 @@ fn every_hazard() {
         MissingEvidence::Conflict(Box::new(report(&ConflictFact::TrafficAtStandby { probes: Vec::new() }))),
     ];
     let sections = [
-        render(file, "Hazard", &hazards, |hazard| Dilemma { hazard, run, step, written_target: None }.to_string()),
+        render(file, "Hazard", &hazards, |hazard| {
+            Dilemma { hazard, run, step, written_target: None, is_served: false }.to_string()
+        }),
         format!("{written}\n"),
         display(file, "MissingEvidence", &missing),
     ];
