@@ -19,6 +19,7 @@ pub(super) fn healthy() -> ServiceState {
         outage: None,
         run: None,
         is_in_window: false,
+        is_active_out_of_sight: false,
         unit_regions: (0..3).map(UnitRegionId).collect(),
         databases: Vec::new(),
     }

@@ -185,7 +185,14 @@ fn is_advisable(member: &ServiceState, circumstances: Circumstances, choice: Cho
     let has_no_database = choice.region == ACTIVE && (circumstances.is_active_silent || is_emptied);
     // The move would only stop the application where it can still be started.
     let has_no_machines = member[choice.region].is_silent() && member[ACTIVE].machines == Machines::Answer;
-    let is_useless = is_gamble || is_needless_loss || has_no_database || has_no_machines;
+    // Customers write to a database that only this daemon cannot reach. No order to stay could run there, so a move would be
+    // the first command.
+    let takes_serving_database = member.is_active_out_of_sight
+        && member.run.is_none()
+        && !member.is_down()
+        && choice.region != ACTIVE
+        && !member.has_clients(choice.region);
+    let is_useless = is_gamble || is_needless_loss || has_no_database || has_no_machines || takes_serving_database;
     choice.is_offered() && !is_left_to_run && is_harmless && !is_useless && !gives_up_saved_writes(member, choice)
 }
 
@@ -291,5 +298,34 @@ pub(crate) fn objection_to_retry(
         Some(RetryObjection::TargetFails(to))
     } else {
         None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::decide::placement::choices::own_choice;
+    use crate::decide::placement::examples::{WEST, healthy};
+
+    #[test]
+    fn no_move_is_offered_from_a_database_that_only_this_daemon_misses() {
+        let circumstances = Circumstances {
+            serving: Serving::Nowhere,
+            has_region_to_rejoin: false,
+            is_copy_being_overwritten: false,
+            is_active_full: false,
+            is_active_likely_to_fail: false,
+            is_active_silent: false,
+            has_active_kept_most: true,
+            is_process_displaced: false,
+            has_return_run_out_of_time: false,
+            is_best_choice_costly: false,
+        };
+        let is_offered = |is_active_out_of_sight| {
+            let mut member = ServiceState { is_active_out_of_sight, ..healthy() };
+            member.regions[ACTIVE.0].database = Database::Down;
+            is_advisable(&member, circumstances, own_choice(&member, WEST))
+        };
+        assert_eq!((is_offered(false), is_offered(true)), (true, false));
     }
 }

@@ -18,6 +18,9 @@ pub(crate) struct ServiceState {
     pub(crate) run: Option<Run>,
     /// True during a maintenance window.
     pub(crate) is_in_window: bool,
+    /// True if the active database is down only for this daemon, and a quorum of vantages reaches it. The daemon cannot act
+    /// there, but customers can write.
+    pub(crate) is_active_out_of_sight: bool,
     /// The unit's ID for each of `regions`.
     pub(crate) unit_regions: Vec<UnitRegionId>,
     /// The databases that it uses, by which two members tell what they share. Empty for a service that shares nothing.
@@ -539,7 +542,8 @@ impl ServiceState {
             ACTIVE => {
                 self.outage.is_some()
                     || self.current_move().is_some_and(|current| current.has_stopped_workloads)
-                    || matches!(self[id].database, Database::Down | Database::Fenced | Database::Standby)
+                    || matches!(self[id].database, Database::Fenced | Database::Standby)
+                    || (self[id].database == Database::Down && !self.is_active_out_of_sight)
             }
             _ => self[id].fails_clients() || self[id].application == Application::Down,
         };

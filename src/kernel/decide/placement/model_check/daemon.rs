@@ -207,6 +207,7 @@ impl Daemon {
             outage: (is_down && !(is_own_fence && active.role == Role::Fenced)).then_some(outage),
             run: self.attempt.map(|attempt| Run::Move(self.observe_move(world, attempt, omitted))).or(rejoin),
             is_in_window: self.is_in_window,
+            is_active_out_of_sight: false,
             unit_regions: (0..self.entries.len()).map(UnitRegionId).collect(),
             databases: Vec::new(),
         }

@@ -76,6 +76,7 @@ fn read_member(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>]) -> (S
         outage: outage(inputs, now, directions),
         run: observe_run(inputs, now, directions),
         is_in_window: blocking_window(inputs, first.scenario).is_some(),
+        is_active_out_of_sight: database == Database::Down && observed.is_source_up_for_quorum(),
         unit_regions: names
             .enumerate()
             .map(|(own, name)| UnitRegionId(units.region_number(name).unwrap_or(own)))

@@ -13,7 +13,7 @@ use crate::detect::replication::lineage::check_lineage;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{
-    CauseKind, Condition, Epoch, Health, MonoTime, Now, ProbeName, RegionName, Role, ServiceName, Symptom,
+    CauseKind, Condition, Epoch, Health, MonoTime, Now, ProbeName, RegionName, Role, ServiceName, Symptom, Verdict,
 };
 use crate::wording::placement::ForeignRecord;
 
@@ -95,6 +95,14 @@ impl<'a> Observed<'a> {
     pub(super) fn source(self) -> Database {
         let others = self.states(self.sources()).filter(|state| *state != Database::Writable).min();
         others.or_else(|| self.sources().next().map(|_| Database::Writable)).unwrap_or(Database::Absent)
+    }
+
+    /// True if a quorum of vantages reaches every database in `from`.
+    pub(super) fn is_source_up_for_quorum(self) -> bool {
+        let monitor = self.inputs.monitor;
+        let verdict =
+            |source: &Detector| Some(monitor.verdict(monitor.index_of(&source.settings.name)?, self.now.mono));
+        self.sources().all(|source| verdict(source) == Some(Verdict::Up))
     }
 
     /// Returns the state of `to`. It is writable if any of its databases is.
