@@ -10,6 +10,7 @@ use mysql_async::prelude::Queryable;
 use tempfile::TempDir;
 
 use super::{ActionUnderTest, WAIT_TIMEOUT, clients, expect_accepted, expect_not_yet};
+use fleet::inject::proxy::{Mode, Proxy};
 use fleet::servers::mysql::{Mysql, Product};
 use fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
 use fleet::servers::redis::{Redis, RedisOptions};
@@ -71,6 +72,30 @@ async fn postgres_replica_of_rds_proves_the_last_write_only_once_it_has_replayed
     last_write.verify().await?;
     drop(primary);
     expect_failing(&last_write, "a replica without a source to prove nothing").await
+}
+
+#[tokio::test]
+async fn postgres_replica_of_rds_that_has_only_logged_in_proves_nothing() -> Result<()> {
+    let primary = Postgres::primary(PgOptions::default()).await?;
+    let line = Proxy::to_port(primary.port()).await?;
+    let settings = vec![("wal_receiver_timeout".into(), "10s".into())];
+    let options = StandbyOptions { through: Some(line.port()), settings, ..StandbyOptions::default() };
+    let replica = primary.standby(options).await?;
+    let service = Service::declare("rds", "instance = 'shop'", [primary.url(), replica.url()])?;
+    let last_write = service.step(SWITCHOVER, "last-write-rds")?;
+    primary.sql("CREATE TABLE writes (id int)").await?;
+    last_write.verify().await?;
+
+    line.set(Mode::Reset).await?;
+    let has_receiver = async |expected: &str| {
+        ensure!(replica.value("SELECT count(*) FROM pg_stat_wal_receiver WHERE sender_port > 0").await? == expected);
+        Ok(())
+    };
+    eventually(WAIT_TIMEOUT, "the end of the stream", async || has_receiver("0").await).await?;
+    primary.sql("INSERT INTO writes VALUES (1)").await?;
+    line.set(Mode::SilentReplication).await?;
+    eventually(WAIT_TIMEOUT, "the next login", async || has_receiver("1").await).await?;
+    expect_not_yet(last_write.verify_once().await).map(drop)
 }
 
 async fn clients_leave_the_read_only_server(product: Product) -> Result<[Mysql; 2]> {

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::Verb;
 use crate::aws::rds::settings::promote::FENCED_OR;
+use crate::postgres::replication::receiver::HAS_HEARD;
 use crate::sdk::action::family::ActionVerb;
 use crate::sdk::config::SecretText;
 use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage, api_probe, hours, minutes, seconds};
@@ -23,9 +24,15 @@ const LAST_WRITE: &str = "last-write";
 /// `replica_net_timeout`, once it has no more events.
 /// <https://www.postgresql.org/docs/current/protocol-replication.html>
 /// <https://dev.mysql.com/doc/refman/8.4/en/performance-schema-replication-connection-status-table.html>
-const POSTGRES_HAS_ALL: &str = "SELECT EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming' \
-    AND least(last_msg_send_time, last_msg_receipt_time) > clock_timestamp() - interval '3 s' \
-    AND latest_end_lsn <= pg_last_wal_replay_lsn())::int";
+fn postgres_has_all() -> String {
+    format!(
+        "SELECT EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming' AND {HAS_HEARD} \
+         AND least(last_msg_send_time, last_msg_receipt_time) > clock_timestamp() - interval '3 s' \
+         AND latest_end_lsn <= pg_last_wal_replay_lsn())::int"
+    )
+}
+
+/// See [`postgres_has_all`].
 const MYSQL_HAS_ALL: &str = "SELECT COUNT(*) FROM performance_schema.replication_connection_status \
     WHERE SERVICE_STATE = 'ON' AND LAST_HEARTBEAT_TIMESTAMP > NOW(6) - INTERVAL 3 SECOND AND @@GLOBAL.gtid_mode = 'ON' \
     AND GTID_SUBSET(RECEIVED_TRANSACTION_SET, @@GLOBAL.gtid_executed)";
@@ -104,7 +111,8 @@ impl RdsPart {
     /// source too, so their positions cannot be compared.
     fn ask_for_last_write(&self) -> Option<PartStep> {
         let url = self.url.as_ref()?;
-        let query = |statement| json!({ "url": url, "ca_file": self.ca_file, "statement": statement, "expect": "1" });
+        let query =
+            |statement: &str| json!({ "url": url, "ca_file": self.ca_file, "statement": statement, "expect": "1" });
         let is_mariadb = matches!(self.engine, Some(Engine::Mariadb))
             || matches!(url, SecretText::Plain(url) if url.starts_with("mariadb:"));
         let step = match self.is_mysql() {
@@ -112,7 +120,7 @@ impl RdsPart {
             true if is_mariadb => return None,
             true => PartStep::of(LAST_WRITE, crate::mysql::Verb::Query, query(MYSQL_HAS_ALL)).estimate(seconds(60)),
             false => {
-                PartStep::of(LAST_WRITE, crate::postgres::Verb::Sql, query(POSTGRES_HAS_ALL)).estimate(seconds(15))
+                PartStep::of(LAST_WRITE, crate::postgres::Verb::Sql, query(&postgres_has_all())).estimate(seconds(15))
             }
         };
         Some(step.timeout(minutes(2)).optional())

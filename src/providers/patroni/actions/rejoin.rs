@@ -19,7 +19,7 @@ use crate::patroni::client::{Client, MEMBER_TIMEOUT};
 use crate::patroni::settings::PatroniRejoin;
 use crate::postgres::client::Session;
 use crate::postgres::replication::comparison::ServerPair;
-use crate::postgres::reprotect::catch_up::replication_problem;
+use crate::postgres::replication::receiver::replication_problem;
 use crate::sdk::action::parameters::display_url;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind};

@@ -5,6 +5,7 @@ use std::time::Instant;
 use crate::postgres::agent::node::wal::{diverged_spans, spans};
 use crate::postgres::client::Session;
 use crate::postgres::epoch::NEWEST_EPOCH_QUERY;
+use crate::postgres::replication::receiver;
 use crate::postgres::replication::synchronous::FENCE_NAME;
 use crate::postgres::replication::timeline::history_query;
 use crate::sdk::clients::{Failure, FailureKind};
@@ -27,7 +28,11 @@ const IS_READ_ONLY: &str = "EXISTS (SELECT FROM pg_settings WHERE name = 'defaul
 
 /// Returns `None` if the login or the product does not allow the question.
 pub(super) async fn ask(session: &Session, sql: &str, deadline: Instant) -> Result<Option<String>, Failure> {
-    match session.query_value(sql, deadline).await {
+    unless_forbidden(session.query_value(sql, deadline).await)
+}
+
+fn unless_forbidden<T>(answer: Result<T, Failure>) -> Result<Option<T>, Failure> {
+    match answer {
         Err(failure) if matches!(failure.kind, FailureKind::Again | FailureKind::Unknown) => Err(failure),
         answer => Ok(answer.ok()),
     }
@@ -50,6 +55,7 @@ pub(super) async fn check_is_current(server: &Session, deadline: Instant) -> Res
         "SELECT (CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() OR {SHOULD_STREAM} AND NOT {IS_STREAMING} \
          ELSE false END)::text"
     );
+    unless_forbidden(receiver::wait_until_settled(server, deadline).await)?;
     for (sql, problem) in [(&has_fence, FENCED), (&has_epoch_of_fence, FENCED), (&is_stalled, STALLED)] {
         if ask(server, sql, deadline).await?.as_deref() == Some("true") {
             return Err(Failure::refused(format!("the server is {problem}")));

@@ -9,6 +9,7 @@ use tokio_postgres::{Client, SimpleQueryRow};
 use super::errors::{Phase, classify_error};
 use super::queries::{first_row, optional_value};
 use crate::postgres::replication::facts::primary::Extras;
+use crate::postgres::replication::facts::standby::Previously;
 use crate::postgres::replication::facts::{ROLE_QUERY, parse_role, primary, standby};
 use crate::postgres::replication::wal_senders::WalSenderCache;
 use crate::sdk::prober::classify::ProbeError;
@@ -30,13 +31,20 @@ pub(super) struct ReplicationReader {
     senders: WalSenderCache,
     /// The WAL receiver that was last seen, and the name under which it streams.
     name: Mutex<Option<(String, String)>>,
+    previously: Mutex<Previously>,
     replay: Mutex<ReplayMeter>,
 }
 
 impl ReplicationReader {
     pub(super) fn new() -> Self {
         let expected = Mutex::new(Expected::Primary(Extras::ALL));
-        Self { expected, senders: WalSenderCache::default(), name: Mutex::default(), replay: Mutex::default() }
+        Self {
+            expected,
+            senders: WalSenderCache::default(),
+            name: Mutex::default(),
+            previously: Mutex::default(),
+            replay: Mutex::default(),
+        }
     }
 
     pub(super) async fn read(&self, client: &Client) -> Result<ProbeFacts, ProbeError> {
@@ -78,12 +86,14 @@ impl ReplicationReader {
             Some(receiver) => self.name_of(client, receiver).await?,
             None => None,
         };
-        let mut facts = standby::facts(&|name| column(row, name), name);
+        let mut facts = standby::facts(&|name| column(row, name), name, *lock(&self.previously));
         if facts.streaming == Some(false)
             && optional_value(client, standby::SHOULD_STREAM_QUERY).await?.as_deref() == Some("t")
         {
             facts.set(Symptom::ReplicationBroken);
         }
+        *lock(&self.previously) =
+            if facts.has(Symptom::ReplicationBroken) { Previously::Broken } else { Previously::NothingWrong };
         // A promotion ignores a delay that is intended.
         if column(row, "apply_delay").is_none_or(|delay| delay == "0") {
             facts.replay_time = self.replay_time(client, &facts).await?;

@@ -7,6 +7,7 @@ pub(crate) mod facts;
 pub(super) mod held;
 mod logins;
 pub(crate) mod questions;
+pub(crate) mod receiver;
 pub(crate) mod refused_wal;
 pub(crate) mod silent_standbys;
 mod surroundings;

@@ -7,6 +7,7 @@ use super::settings::PostgresCatchUp;
 use crate::postgres::client::{Session, connect, resume};
 use crate::postgres::replication::checkpoint::shorten_restart;
 use crate::postgres::replication::held::{FinalPosition, LINEAGE_QUERY, is_guarded};
+use crate::postgres::replication::receiver::replication_problem;
 use crate::postgres::replication::synchronous::StandbyNames;
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
 use crate::sdk::clients::Failure;
@@ -43,26 +44,6 @@ struct CheckpointedAt(Instant);
 
 /// Waits until a standby is close behind its primary.
 pub(crate) struct CatchUp(pub(crate) PostgresCatchUp);
-
-/// Returns the reason why `standby` does not stream the timeline of `primary`, if there is one.
-pub(crate) async fn replication_problem(
-    standby: &Session,
-    primary: &Session,
-    deadline: Instant,
-) -> Result<Option<&'static str>, Failure> {
-    let on_primary = "SELECT CASE WHEN pg_is_in_recovery() THEN '' ELSE system_identifier || ' ' || \
-                      ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int END FROM pg_control_system()";
-    let on_standby = "SELECT coalesce((SELECT system_identifier || ' ' || received_tli \
-                      FROM pg_control_system(), pg_stat_wal_receiver WHERE status = 'streaming'), '')";
-    let (expected, actual) =
-        tokio::try_join!(primary.query_value(on_primary, deadline), standby.query_value(on_standby, deadline))?;
-    Ok(match (expected.as_str(), actual.as_str()) {
-        ("", _) => Some("the source is not a primary"),
-        (_, "") => Some("it does not stream from any server"),
-        _ if expected != actual => Some("it streams another cluster or timeline than that of the primary"),
-        _ => None,
-    })
-}
 
 /// Checks that `standby` reaches the current position of `primary` within [`MAX_LAG`].
 pub(crate) async fn wait_for_standby(

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::catch_up::replication_problem;
 use super::own_lines::{check_own_lines, hidden_settings};
 use super::settings::PostgresRejoin;
 use crate::postgres::agent::client::{AgentAddress, call, change, checks, status};
@@ -14,6 +13,7 @@ use crate::postgres::client::connect;
 use crate::postgres::manager::{RoleChange, check_if_reachable};
 use crate::postgres::replication::comparison::{ServerPair, warning};
 use crate::postgres::replication::facts::standby::NAME_QUERY;
+use crate::postgres::replication::receiver::replication_problem;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::action::stranded::StrandedWrites;
 use crate::sdk::clients::{Clients, Failure};

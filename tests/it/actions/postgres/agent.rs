@@ -30,6 +30,7 @@ use fleet::{eventually, scratch_dir};
 mod far_and_busy;
 mod ordinary;
 mod owners_settings;
+mod removed_wal;
 
 /// A primary with its agent in `east`, and its standby in `west`.
 struct Fixture {

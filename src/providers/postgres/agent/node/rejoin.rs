@@ -26,6 +26,7 @@ use crate::postgres::data_settings::{OnDiverged, PostgresFollow};
 use crate::postgres::follow::config_backup::ConfigBackup;
 use crate::postgres::follow::data_dir::{DirState, io_failure, run_blocking};
 use crate::postgres::follow::{Follow, disks};
+use crate::postgres::replication::receiver::{HAS_HEARD, HAS_OUTLIVED_REFUSAL};
 use crate::postgres::survey;
 use crate::sdk::action::phases::READ_TIMEOUT;
 use crate::sdk::clients::{Failure, FailureKind};
@@ -197,16 +198,15 @@ impl Rejoin<'_> {
 
     /// True if a standby that has lost its stream finds it again, which may be by way of the archive.
     async fn resumes_by_itself(&self, source: &Source) -> Result<bool, Failure> {
-        let is_detached = self.server.observe(&mut None).await == ServerState::Standby { source: None };
         let sql = "SELECT max(left(name, 8)) FROM pg_ls_waldir() WHERE name ~ '^[0-9A-F]{24}$'";
         let is_on_timeline = self.server.query(sql, READ_TIMEOUT).await? == Some(format!("{:08X}", source.timeline));
-        if is_detached && is_on_timeline && self.wait_for_streaming(source, RESUME_TIMEOUT).await.is_err() {
+        if !is_on_timeline || self.wait_for_streaming(source, RESUME_TIMEOUT).await.is_err() {
             return Ok(false);
         }
         let ServerState::Standby { source: Some(peer) } = self.server.observe(&mut None).await else {
             return Ok(false);
         };
-        Ok(is_on_timeline && self.server.settings.peers.get(&peer) == Some(self.url))
+        Ok(self.server.settings.peers.get(&peer) == Some(self.url))
     }
 
     /// Tidies up once the standby streams, and returns the evidence.
@@ -534,9 +534,9 @@ impl Rejoin<'_> {
         self.report("waiting for the standby to stream");
         let sql = format!(
             "SELECT CASE WHEN EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming' AND received_tli >= {} \
-             AND latest_end_lsn IS NOT NULL) \
+             AND ({HAS_HEARD} OR {HAS_OUTLIVED_REFUSAL} AND pg_last_wal_replay_lsn() - '0/0' >= {})) \
              THEN 'streaming' ELSE pg_last_wal_replay_lsn()::text END",
-            source.timeline
+            source.timeline, source.position
         );
         let (mut position, mut advanced_at, mut was_streaming) = (String::new(), Instant::now(), false);
         let mut last_error = None;
@@ -545,7 +545,7 @@ impl Rejoin<'_> {
             last_error = answer.as_ref().err().map(|failure| failure.reason.clone());
             let progress = answer.unwrap_or_else(|_| self.server.replayed_segment());
             let is_streaming = progress.as_deref() == Some("streaming");
-            // A receiver also shows as streaming for the moment before the primary refuses it.
+            // A standby also hears from the primary in the moment before it refuses the WAL that it was sent.
             if is_streaming && was_streaming {
                 return Ok(());
             }

@@ -28,5 +28,5 @@ pub(crate) fn parse_role(recovery: Option<&str>) -> Result<ProbeFacts, ProbeErro
 #[cfg(any(test, feature = "test-support"))]
 pub(crate) fn fuzz_row(text: &str) {
     let row = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
-    let _facts = (primary::facts(&row, &Default::default()), standby::facts(&row, None));
+    let _facts = (primary::facts(&row, &Default::default()), standby::facts(&row, None, standby::Previously::Broken));
 }

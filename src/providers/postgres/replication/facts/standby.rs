@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::row::{Row, common_columns, limits, parse_snapshot, seconds, wall_time};
+use crate::postgres::replication::receiver::may_be_refused;
 use crate::postgres::replication::timeline::parse_position;
 use model::{Follower, Lag, ProbeFacts, Role};
 
@@ -40,24 +41,36 @@ pub(crate) fn query() -> String {
          date_part('epoch', coalesce(pg_last_xact_replay_timestamp(), (pg_control_checkpoint()).checkpoint_time)) \
            AS has_all_until, \
          date_part('epoch', current_setting('wal_receiver_timeout')::interval) AS timeout, \
-         date_part('epoch', current_setting('recovery_min_apply_delay', true)::interval) AS apply_delay \
+         date_part('epoch', current_setting('recovery_min_apply_delay', true)::interval) AS apply_delay, \
+         {} AS may_be_refused \
          FROM pg_stat_get_wal_receiver() WHERE pg_is_in_recovery()",
-        common_columns()
+        common_columns(),
+        may_be_refused()
     )
 }
 
+/// What the previous look at a standby has found.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Previously {
+    #[default]
+    NothingWrong,
+    /// It should have streamed, and did not. Its next attempts count only once the primary has accepted one.
+    Broken,
+}
+
 /// Leaves `cluster` unset. `name` is the result of [`NAME_QUERY`].
-pub(crate) fn facts(row: Row<'_>, name: Option<String>) -> ProbeFacts {
+pub(crate) fn facts(row: Row<'_>, name: Option<String>, previously: Previously) -> ProbeFacts {
     let position = |column| row(column).and_then(parse_position);
     let age = |column| Some(seconds(row, "now")? - seconds(row, column)?);
     let (replayed, replay_age) = (position("replayed"), age("has_all_until"));
     let stored = position("received").max(replayed);
-    let silence = age("last_message").filter(|_| row("status") == Some("streaming"));
+    let is_only_trying = previously == Previously::Broken && row("may_be_refused") == Some("t");
+    let silence = age("last_message").filter(|_| row("status") == Some("streaming") && !is_only_trying);
     let follower = Follower { name, slot: row("slot_name").map(str::to_owned) };
     let source: Vec<&str> = [row("sender_host"), row("sender_port")].into_iter().flatten().collect();
     let mut facts = ProbeFacts {
         role: Some(Role::Replica),
-        streaming: is_streaming(row, silence),
+        streaming: if is_only_trying { Some(false) } else { is_streaming(row, silence) },
         offset: stored,
         transaction: row("snapshot").and_then(parse_snapshot).map(|(next, _)| next),
         last_commit: seconds(row, "replayed_commit").map(wall_time),
@@ -132,7 +145,7 @@ mod tests {
             ("has_all_until", "997.5"),
         ];
         let columns = || changes.iter().copied().chain(idle.map(|(column, value)| (column, Some(value))));
-        facts(&|name| columns().find(|(column, _)| *column == name)?.1, None)
+        facts(&|name| columns().find(|(column, _)| *column == name)?.1, None, Previously::NothingWrong)
     }
 
     #[test]
