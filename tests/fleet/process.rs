@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use super::child::{Proc, command, read_lossy};
+use super::child::{Proc, command, last_lines, read_lossy};
 use super::{eventually, scratch_dir};
 
 /// The ID of the unprivileged user and group.
@@ -76,7 +76,8 @@ impl Failoverd {
     /// Runs the process to completion.
     pub async fn run(self, timeout: Duration) -> Result<ProcessOutput> {
         let mut running = self.start()?;
-        let status = running.wait_exit(timeout).await?;
+        let status = running.wait_exit(timeout).await;
+        let status = status.with_context(|| format!("it has printed:\n{}", last_lines(&running.stdout(), 20)))?;
         Ok(ProcessOutput { status, stdout: running.stdout(), stderr: running.stderr() })
     }
 }
