@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::Verb;
 use crate::aws::rds::settings::promote::FENCED_OR;
-use crate::postgres::replication::receiver::HAS_HEARD;
+use crate::postgres::replication::receiver::HAS_RECEIVED_MESSAGE;
 use crate::sdk::action::family::ActionVerb;
 use crate::sdk::config::SecretText;
 use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage, api_probe, hours, minutes, seconds};
@@ -26,7 +26,7 @@ const LAST_WRITE: &str = "last-write";
 /// <https://dev.mysql.com/doc/refman/8.4/en/performance-schema-replication-connection-status-table.html>
 fn postgres_has_all() -> String {
     format!(
-        "SELECT EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming' AND {HAS_HEARD} \
+        "SELECT EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming' AND {HAS_RECEIVED_MESSAGE} \
          AND least(last_msg_send_time, last_msg_receipt_time) > clock_timestamp() - interval '3 s' \
          AND latest_end_lsn <= pg_last_wal_replay_lsn())::int"
     )

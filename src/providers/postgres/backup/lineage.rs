@@ -55,7 +55,7 @@ pub(super) async fn check_is_current(server: &Session, deadline: Instant) -> Res
         "SELECT (CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() OR {SHOULD_STREAM} AND NOT {IS_STREAMING} \
          ELSE false END)::text"
     );
-    unless_forbidden(receiver::wait_until_settled(server, deadline).await)?;
+    unless_forbidden(receiver::wait_until_accepted_or_refused(server, deadline).await)?;
     for (sql, problem) in [(&has_fence, FENCED), (&has_epoch_of_fence, FENCED), (&is_stalled, STALLED)] {
         if ask(server, sql, deadline).await?.as_deref() == Some("true") {
             return Err(Failure::refused(format!("the server is {problem}")));

@@ -11,20 +11,20 @@ use crate::postgres::client::Session;
 use crate::sdk::clients::Failure;
 
 /// True of a receiver that has had a message. Until then, both times are that of its start.
-pub(crate) const HAS_HEARD: &str = "last_msg_send_time <> last_msg_receipt_time";
+pub(crate) const HAS_RECEIVED_MESSAGE: &str = "last_msg_send_time <> last_msg_receipt_time";
 /// True of a receiver that would have been refused by now. One that asks an idle primary for a new segment, as after a
-/// base backup, hears nothing for up to half a minute.
-pub(crate) const HAS_OUTLIVED_REFUSAL: &str = "last_msg_receipt_time < clock_timestamp() - interval '5 s'";
+/// base backup, gets no message for up to half a minute.
+pub(crate) const IS_PAST_STARTUP: &str = "last_msg_receipt_time < clock_timestamp() - interval '5 s'";
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns the condition that the primary may still refuse the receiver. It is null without `pg_read_all_stats`.
 pub(crate) fn may_be_refused() -> String {
-    format!("NOT ({HAS_HEARD} OR {HAS_OUTLIVED_REFUSAL})")
+    format!("NOT ({HAS_RECEIVED_MESSAGE} OR {IS_PAST_STARTUP})")
 }
 
 /// Waits until the primary has accepted or refused the server's receiver, if it has one.
-pub(crate) async fn wait_until_settled(server: &Session, deadline: Instant) -> Result<(), Failure> {
+pub(crate) async fn wait_until_accepted_or_refused(server: &Session, deadline: Instant) -> Result<(), Failure> {
     let sql = format!("SELECT EXISTS (SELECT FROM pg_stat_wal_receiver WHERE {})::text", may_be_refused());
     while server.query_value(&sql, deadline).await? == "true" {
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -42,7 +42,7 @@ pub(crate) async fn replication_problem(
                       ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int, \
                       (pg_current_wal_flush_lsn() - '0/0')::text FROM pg_control_system() WHERE NOT pg_is_in_recovery()";
     let on_standby = format!(
-        "SELECT system_identifier || ' ' || received_tli, ({HAS_HEARD})::text, \
+        "SELECT system_identifier || ' ' || received_tli, ({HAS_RECEIVED_MESSAGE})::text, \
          (greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) - '0/0')::text \
          FROM pg_control_system(), pg_stat_wal_receiver WHERE status = 'streaming'"
     );
@@ -51,13 +51,13 @@ pub(crate) async fn replication_problem(
     let [of_primary, of_standby] =
         [of_primary, of_standby].map(|reply| Vec::from_iter(reply.first.into_iter().flatten().flatten()));
     let [expected, end] = of_primary.as_slice() else { return Ok(Some("the source is not a primary")) };
-    let [actual, has_heard, received] = of_standby.as_slice() else {
+    let [actual, has_message, received] = of_standby.as_slice() else {
         return Ok(Some("it does not stream from any server"));
     };
     let has_all = matches!((received.parse::<u64>(), end.parse::<u64>()), (Ok(received), Ok(end)) if received >= end);
     Ok(if expected != actual {
         Some("it streams another cluster or timeline than that of the primary")
-    } else if has_heard != "true" && !has_all {
+    } else if has_message != "true" && !has_all {
         Some("it has asked the primary for WAL, and has received none")
     } else {
         None

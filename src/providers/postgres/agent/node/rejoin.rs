@@ -26,7 +26,7 @@ use crate::postgres::data_settings::{OnDiverged, PostgresFollow};
 use crate::postgres::follow::config_backup::ConfigBackup;
 use crate::postgres::follow::data_dir::{DirState, io_failure, run_blocking};
 use crate::postgres::follow::{Follow, disks};
-use crate::postgres::replication::receiver::{HAS_HEARD, HAS_OUTLIVED_REFUSAL};
+use crate::postgres::replication::receiver::{HAS_RECEIVED_MESSAGE, IS_PAST_STARTUP};
 use crate::postgres::survey;
 use crate::sdk::action::phases::READ_TIMEOUT;
 use crate::sdk::clients::{Failure, FailureKind};
@@ -534,7 +534,7 @@ impl Rejoin<'_> {
         self.report("waiting for the standby to stream");
         let sql = format!(
             "SELECT CASE WHEN EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming' AND received_tli >= {} \
-             AND ({HAS_HEARD} OR {HAS_OUTLIVED_REFUSAL} AND pg_last_wal_replay_lsn() - '0/0' >= {})) \
+             AND ({HAS_RECEIVED_MESSAGE} OR {IS_PAST_STARTUP} AND pg_last_wal_replay_lsn() - '0/0' >= {})) \
              THEN 'streaming' ELSE pg_last_wal_replay_lsn()::text END",
             source.timeline, source.position
         );
@@ -545,7 +545,7 @@ impl Rejoin<'_> {
             last_error = answer.as_ref().err().map(|failure| failure.reason.clone());
             let progress = answer.unwrap_or_else(|_| self.server.replayed_segment());
             let is_streaming = progress.as_deref() == Some("streaming");
-            // A standby also hears from the primary in the moment before it refuses the WAL that it was sent.
+            // Twice, because a standby that cannot replay what it receives streams for a moment.
             if is_streaming && was_streaming {
                 return Ok(());
             }
