@@ -12,22 +12,33 @@ use crate::sdk::clients::Failure;
 
 /// True of a receiver that has had a message. Until then, both times are that of its start.
 pub(crate) const HAS_RECEIVED_MESSAGE: &str = "last_msg_send_time <> last_msg_receipt_time";
-/// True of a receiver that would have been refused by now. One that asks an idle primary for a new segment, as after a
-/// base backup, gets no message for up to half a minute.
-pub(crate) const IS_PAST_STARTUP: &str = "last_msg_receipt_time < clock_timestamp() - interval '5 s'";
 
+/// The time within which a primary refuses a receiver. One that asks an idle primary for a new segment, as after a base
+/// backup, gets no message for up to half a minute, and counts as accepted after this time.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns the condition that the primary may still refuse the receiver. It is null without `pg_read_all_stats`.
 pub(crate) fn may_be_refused() -> String {
-    format!("NOT ({HAS_RECEIVED_MESSAGE} OR {IS_PAST_STARTUP})")
+    let timeout = REFUSAL_TIMEOUT.as_secs();
+    format!("(NOT {HAS_RECEIVED_MESSAGE} AND last_msg_receipt_time >= clock_timestamp() - interval '{timeout} s')")
 }
 
 /// Waits until the primary has accepted or refused the server's receiver, if it has one.
+///
+/// A login without `pg_read_all_stats` sees only that there is a receiver. It waits until that ends, or WAL arrives.
 pub(crate) async fn wait_until_accepted_or_refused(server: &Session, deadline: Instant) -> Result<(), Failure> {
-    let sql = format!("SELECT EXISTS (SELECT FROM pg_stat_wal_receiver WHERE {})::text", may_be_refused());
-    while server.query_value(&sql, deadline).await? == "true" {
+    let sql = format!(
+        "SELECT concat_ws(' ', pid, pg_last_wal_receive_lsn()) FROM pg_stat_wal_receiver WHERE coalesce({}, true)",
+        may_be_refused()
+    );
+    let Some(first) = server.query(&sql, deadline).await?.first else { return Ok(()) };
+    let accepted_at = Instant::now() + REFUSAL_TIMEOUT;
+    while Instant::now() < accepted_at {
         tokio::time::sleep(POLL_INTERVAL).await;
+        if server.query(&sql, deadline).await?.first.as_ref() != Some(&first) {
+            break;
+        }
     }
     Ok(())
 }

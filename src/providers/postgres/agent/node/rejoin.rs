@@ -26,7 +26,7 @@ use crate::postgres::data_settings::{OnDiverged, PostgresFollow};
 use crate::postgres::follow::config_backup::ConfigBackup;
 use crate::postgres::follow::data_dir::{DirState, io_failure, run_blocking};
 use crate::postgres::follow::{Follow, disks};
-use crate::postgres::replication::receiver::{HAS_RECEIVED_MESSAGE, IS_PAST_STARTUP};
+use crate::postgres::replication::receiver::{HAS_RECEIVED_MESSAGE, may_be_refused};
 use crate::postgres::survey;
 use crate::sdk::action::phases::READ_TIMEOUT;
 use crate::sdk::clients::{Failure, FailureKind};
@@ -534,9 +534,11 @@ impl Rejoin<'_> {
         self.report("waiting for the standby to stream");
         let sql = format!(
             "SELECT CASE WHEN EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming' AND received_tli >= {} \
-             AND ({HAS_RECEIVED_MESSAGE} OR {IS_PAST_STARTUP} AND pg_last_wal_replay_lsn() - '0/0' >= {})) \
+             AND ({HAS_RECEIVED_MESSAGE} OR NOT {} AND pg_last_wal_replay_lsn() - '0/0' >= {})) \
              THEN 'streaming' ELSE pg_last_wal_replay_lsn()::text END",
-            source.timeline, source.position
+            source.timeline,
+            may_be_refused(),
+            source.position
         );
         let (mut position, mut advanced_at, mut was_streaming) = (String::new(), Instant::now(), false);
         let mut last_error = None;

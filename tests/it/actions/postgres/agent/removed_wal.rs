@@ -6,6 +6,7 @@ use super::*;
 use crate::actions::postgres::sql::postgres_action;
 use fleet::inject::line::Line;
 use fleet::inject::proxy::{Mode, Proxy};
+use fleet::servers::postgres::PASSWORD;
 
 /// East follows west over `line`, which is slow, and is refused again and again.
 struct Refused {
@@ -19,6 +20,7 @@ impl Refused {
         let line = Proxy::to_port(fixture.west.port()).await?;
         std::fs::write(fixture.east.path("west.url"), fixture.west.url_through(line.port()))?;
         fixture.strand(0).await?;
+        fixture.west.sql(&format!("CREATE ROLE backup LOGIN PASSWORD '{PASSWORD}' IN ROLE pg_read_all_data")).await?;
         complete(&fixture.rejoin(false), &fixture.east).await?;
         fixture.east.server.sql("ALTER SYSTEM SET wal_retrieve_retry_interval = '3s'").await?;
         fixture.east.server.sql("SELECT pg_reload_conf()").await?;
@@ -50,7 +52,7 @@ impl Refused {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn attempt_to_stream_convinces_no_probe_rejoin_or_dump() -> Result<()> {
+async fn attempt_to_stream_convinces_no_probe_or_rejoin() -> Result<()> {
     let refused = Refused::start().await?;
     let (fixture, url) = (&refused.fixture, refused.fixture.east.server.url());
     let kind: ProbeKind = serde_json::from_value(json!({ "postgres": { "url": url } }))?;
@@ -60,14 +62,24 @@ async fn attempt_to_stream_convinces_no_probe_rejoin_or_dump() -> Result<()> {
         Ok(())
     })
     .await?;
-    let (rejoin, dumps) = (fixture.rejoin(false), tempfile::tempdir()?);
-    let (_file, dump) = postgres_action("dump", &url, json!({ "directory": dumps.path() }))?;
+    let rejoin = fixture.rejoin(false);
 
     refused.wait_for_attempt().await?;
-    let (facts, rejoined, dumped) = tokio::join!(expect_facts(&probe), rejoin.observe(), dump.apply());
-    let is_stale = facts.has(Symptom::ReplicationBroken) && facts.lag.is_none() && facts.last_message.is_none();
-    let is_refused = expect_refused(dumped, false).is_ok_and(|reason| reason.contains("does not replay"));
-    assert_eq!((is_stale, expect_not_done(rejoined).is_ok(), is_refused), (true, true, true), "{facts:?}");
+    let (facts, rejoined) = tokio::join!(expect_facts(&probe), rejoin.observe());
+    assert!(facts.has(Symptom::ReplicationBroken) && facts.lag.is_none() && facts.last_message.is_none(), "{facts:?}");
+    expect_not_done(rejoined).map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn attempt_to_stream_convinces_no_dump_whatever_its_login_sees() -> Result<()> {
+    let (refused, dumps) = (Refused::start().await?, tempfile::tempdir()?);
+    for user in ["postgres", "backup"] {
+        let url = format!("{}&user={user}", refused.fixture.east.server.url());
+        let (_file, dump) = postgres_action("dump", &url, json!({ "directory": dumps.path() }))?;
+        refused.wait_for_attempt().await?;
+        let reason = expect_refused(dump.apply().await, false).context(user)?;
+        assert!(reason.contains("does not replay"), "{user}: {reason}");
+    }
     Ok(())
 }
 
