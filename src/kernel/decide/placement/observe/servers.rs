@@ -120,8 +120,8 @@ impl<'a> Observed<'a> {
 
     /// True if every database in `to` replicates from its counterpart in `from`.
     pub(super) fn target_replicates(self) -> bool {
-        let is_standby = |state| matches!(state, Database::Standby | Database::WritableStandby | Database::Unspecified);
-        self.states(self.targets()).all(is_standby) && self.pairs().all(|(source, target)| streams_from(source, target))
+        self.states(self.targets()).all(may_be_standby)
+            && self.pairs().all(|(source, target)| streams_from(source, target))
     }
 
     /// True if `to` replicates from `from`, and takes no writes of its own.
@@ -132,6 +132,7 @@ impl<'a> Observed<'a> {
     /// True if every database in `from` replicates from its counterpart in `to`.
     pub(super) fn source_follows(self) -> bool {
         matches!(self.source(), Database::Standby | Database::WritableStandby)
+            && self.states(self.sources()).all(may_be_standby)
             && self.pairs().all(|(source, target)| streams_from(target, source))
     }
 
@@ -287,6 +288,10 @@ pub(crate) fn missing_databases(inputs: Inputs<'_>, direction: Direction<'_>) ->
     let (up, others): (Vec<_>, Vec<_>) = probes.partition(|probe| health(probe) == Some(Health::Up));
     let is_clear = !up.is_empty() && others.iter().all(|probe| health(probe) == Some(Health::Down));
     if is_clear { others.into_iter().cloned().collect() } else { Vec::new() }
+}
+
+fn may_be_standby(state: Database) -> bool {
+    matches!(state, Database::Standby | Database::WritableStandby | Database::Unspecified)
 }
 
 pub(super) fn streams_from(source: &Detector, standby: &Detector) -> bool {
