@@ -91,7 +91,8 @@ pub(crate) struct Detector {
     unknown_streak: u32,
     /// The start of the current series of failed observations.
     first_bad: Option<MonoTime>,
-    /// The first failed observation since the last success. It is not a vote, so dropping votes after a stall keeps it.
+    /// The first failed observation since the last success, or the last one of an isolation that it fell in. It is not a
+    /// vote, so dropping votes after a stall keeps it.
     failing_since: Option<MonoTime>,
     /// The duration of that failed attempt, unless it timed out.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -287,6 +288,11 @@ impl Detector {
         {
             self.failed_after.get_or_insert(now.since(*started).min(self.settings.timeout.get()));
         }
+    }
+
+    /// Lets the failures count only from the newest attempt, because the earlier ones say nothing about the target.
+    pub(crate) fn discount_earlier_failures(&mut self) {
+        (self.failing_since, self.failed_after) = (self.attempted_at(), None);
     }
 
     /// Returns how long the target may have kept working after the first failed attempt started. If that attempt timed

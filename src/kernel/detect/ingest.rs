@@ -27,7 +27,30 @@ impl Monitor {
 
     /// Applies one observation to a probe's detector.
     pub(crate) fn observe(&mut self, index: usize, started: MonoTime, observation: ProbeObservation) -> Change {
-        self.detectors[index].observe(started, observation)
+        let has_failed = observation.health() == Health::Down;
+        let change = self.detectors[index].observe(started, observation);
+        if has_failed && change != Change::Late && self.has_only_failed_in_isolation(index, started) {
+            self.detectors[index].discount_earlier_failures();
+        }
+        change
+    }
+
+    /// True if this daemon has no network, and has not been seen to have one since a probe first failed.
+    ///
+    /// The first failure dates the end of a primary's writes. One that our own isolation explains must not: the primary may
+    /// have gone on for minutes, while a standby fell behind (S5, S15).
+    fn has_only_failed_in_isolation(&self, index: usize, now: MonoTime) -> bool {
+        let (detector, settings) = (&self.detectors[index], &self.settings);
+        let Some(failing_since) = detector.failing_since().filter(|_| !self.is_anchor(index)) else { return false };
+        // An anchor that has answered while that attempt was under way may have done so just before the isolation.
+        let failed_by = failing_since + detector.settings.timeout.get();
+        if settings.anchors.is_empty() {
+            // Silence is the only sign of a lost witness, so it must have lasted.
+            let since = failed_by.min(now.minus(detector.settings.max_age.get()));
+            return self.is_isolated_since(since);
+        }
+        let answered = self.anchors().filter(|anchor| anchor.last_up >= Some(failed_by)).count();
+        self.are_anchors_lost() && answered < settings.anchors_at_least as usize
     }
 
     /// Records that the result of a probe's newest attempt had arrived by `now`.

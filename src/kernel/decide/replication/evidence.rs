@@ -16,7 +16,9 @@ use crate::journal::state::incident::Incident;
 use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::response::service_roles::FirstFailure;
-use crate::model::{Health, Hold, JournalEntry, Now, PolicyDecision, Role, ScenarioSettings, Verdict, WallTime};
+use crate::model::{
+    Health, Hold, JournalEntry, Now, PolicyDecision, ReplicationEvidence, Role, ScenarioSettings, Verdict, WallTime,
+};
 use crate::notify::context::Emitter;
 use crate::plan::application::application_probes;
 
@@ -64,13 +66,23 @@ fn is_renewal_due(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, inc
         && scenario.replication.iter().filter(|pair| is_down(pair)).count() == was_down
 }
 
-/// True if a primary has failed or recovered since the evidence was recorded.
+/// True if a process that has only this evidence would predict more than the RPO.
+fn exceeds_rpo(scenario: &ScenarioSettings, evidence: &ReplicationEvidence) -> bool {
+    let loss = evidence.lag.zip(evidence.down_since).map(|((at, lag), down_since)| lag.time + down_since.since(at));
+    loss.zip(scenario.rpo).is_some_and(|(loss, rpo)| loss > rpo.get())
+}
+
+/// True if a primary has failed or recovered since the evidence was recorded, or a standby has turned out to lack more than
+/// the RPO.
 fn replication_changed(monitor: &Monitor, now: Now, scenario: &ScenarioSettings, incident: &Incident) -> bool {
     scenario.replication.iter().any(|pair| {
         let evidence = incident.replication.iter().find(|evidence| evidence.standby == pair.standby);
         let was_down = evidence.is_some_and(|evidence| evidence.down_since.is_some());
         if monitor.last_writes(scenario, pair, now.mono).ended_at.is_some() {
-            return !was_down;
+            let exceeds_rpo = |own: &ReplicationEvidence| exceeds_rpo(scenario, own);
+            return !was_down
+                || (!evidence.is_some_and(exceeds_rpo)
+                    && monitor.pair_evidence(scenario, pair, now).as_ref().is_some_and(exceeds_rpo));
         }
         // A primary in an unknown state has not recovered.
         let primary = pair.primary.as_ref().and_then(|primary| monitor.index_of(primary));

@@ -2,6 +2,7 @@
 
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::predicted_loss::LastWrites;
+use crate::detect::replication::unseen;
 use crate::model::response::service_roles::PromotedLog;
 use crate::model::{ExpectedState, Now, ProbeName, ReplicationEvidence, ScenarioSettings, WallTime};
 
@@ -28,6 +29,12 @@ impl Monitor {
         let earlier = earlier.filter(|down| writes.trusted_until <= Some(down.start));
         let down_since =
             writes.ended_at.map(|at| earlier.map_or(at, |down| at.minus(down.end.min(at).since(down.start))));
+        // The next process cannot see what the standbys have shown since, and takes the downtime for a time without writes.
+        let written_until = lag.map(|(at, lag)| {
+            let complete_until = at.minus(lag.time);
+            (complete_until + unseen::loss(self, pair, complete_until, now.mono)).min(now.mono)
+        });
+        let down_since = down_since.map(|at| written_until.map_or(at, |until| at.max(until)));
         Some(ReplicationEvidence {
             standby: pair.standby.clone(),
             lag: lag.map(|(at, lag)| (now.wall_of(at), lag)),

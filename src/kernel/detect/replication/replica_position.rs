@@ -19,6 +19,9 @@ pub(crate) struct ReplicaPosition {
     /// The last observation with a lower `offset`. Its source has sent something since.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) advanced_after: Option<MonoTime>,
+    /// The observation after that one, by which it had all of `offset`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) advanced_by: Option<MonoTime>,
     /// Bytes at the end of `offset` that were neither replayed nor received over a working stream.
     #[serde(default)]
     unproven: u64,
@@ -42,15 +45,16 @@ impl ReplicaPosition {
         };
         let unchanged =
             previous.as_ref().and_then(|previous| previous.replayed).filter(|(_, earlier)| *earlier == replayed);
-        let advanced_after = match &previous {
-            Some(previous) if previous.offset < offset => Some(previous.at),
-            Some(previous) => previous.advanced_after,
-            None => None,
+        let (advanced_after, advanced_by) = match &previous {
+            Some(previous) if previous.offset < offset => (Some(previous.at), Some(at)),
+            Some(previous) => (previous.advanced_after, previous.advanced_by),
+            None => (None, None),
         };
         Self {
             at,
             offset,
             advanced_after,
+            advanced_by,
             replayed_by: unchanged.and(previous.as_ref()).and_then(|previous| previous.replayed_by),
             history: facts.history.clone().or(previous.and_then(|previous| previous.history)),
             replayed: unchanged.or(Some((at, replayed))),

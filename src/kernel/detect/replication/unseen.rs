@@ -1,7 +1,7 @@
 //! What standbys have received from a primary since it was last seen.
 //!
 //! A primary that is down may only be out of the daemon's reach. If it goes on feeding one standby, that proves what the
-//! others lack.
+//! others lack, and its own last position no longer says how far behind that one is.
 
 use std::time::Duration;
 
@@ -29,14 +29,30 @@ pub(super) fn standbys_ahead<'a>(
     })
 }
 
-/// Returns for how long the primary has fed another standby but not the pair's, which had all writes until
-/// `complete_until` when the primary was last seen.
+/// Returns for how long the primary may have written without the pair's standby, as far as the standbys show that it went
+/// on. That standby had all writes until `complete_until` when the primary was last seen.
 pub(super) fn loss(monitor: &Monitor, pair: &ReplicationPair, complete_until: MonoTime, now: MonoTime) -> Duration {
+    time_fed_without(monitor, pair, complete_until, now).max(last_reported_lag(monitor, pair, now).unwrap_or_default())
+}
+
+/// Returns the lag that the standby reported when it last received something, if the primary was out of reach by then.
+fn last_reported_lag(monitor: &Monitor, pair: &ReplicationPair, now: MonoTime) -> Option<Duration> {
+    let (primary, standby) = (monitor.detector_at(down_primary(monitor, pair, now)?), monitor.detector(&pair.standby)?);
+    let fed_at = standby.received.as_ref()?.advanced_by?;
+    let (last_seen, _) = primary.log_history.newest()?;
+    let (_, lag) = standby.lag_at(fed_at).filter(|(at, _)| *at > last_seen + primary.settings.max_age.get())?;
+    // Until it has passed that position, the positions say more. Its report may include what it only has to replay.
+    (beyond(primary, standby)? > 0).then_some(lag.time)
+}
+
+fn time_fed_without(monitor: &Monitor, pair: &ReplicationPair, complete_until: MonoTime, now: MonoTime) -> Duration {
     let advanced_after = |standby: &Detector| standby.received.as_ref()?.advanced_after;
-    let next_attempt = |standby: &Detector| Some(advanced_after(standby)? + standby.settings.interval.get());
-    let Some(fed_until) = standbys_ahead(monitor, pair, now).filter_map(next_attempt).max() else {
-        return Duration::ZERO;
+    let advanced_by = |standby: &Detector| {
+        let next_attempt = advanced_after(standby)? + standby.settings.interval.get();
+        Some(standby.received.as_ref()?.advanced_by.unwrap_or(next_attempt))
     };
+    let fed = standbys_ahead(monitor, pair, now).chain(fed_unwatched(monitor, pair, now));
+    let Some(fed_until) = fed.filter_map(advanced_by).max() else { return Duration::ZERO };
     let mut missing_since = complete_until;
     if received(monitor, pair, now) > Some(0)
         && let Some(own) = monitor.detector(&pair.standby).and_then(advanced_after)
@@ -44,6 +60,20 @@ pub(super) fn loss(monitor: &Monitor, pair: &ReplicationPair, complete_until: Mo
         missing_since = missing_since.max(own);
     }
     fed_until.since(missing_since)
+}
+
+/// Returns the pair's standby if the primary has gone on feeding it while the daemon reached neither, as when its route to
+/// all regions was broken. Nothing shows whether the standby kept up until the end of that.
+fn fed_unwatched<'a>(monitor: &'a Monitor, pair: &ReplicationPair, now: MonoTime) -> Option<&'a Detector> {
+    let (primary, standby) = (monitor.detector_at(down_primary(monitor, pair, now)?), monitor.detector(&pair.standby)?);
+    let own = standby.received.as_ref()?;
+    let was_unwatched = own.advanced_by?.since(own.advanced_after?) > standby.settings.max_age.get();
+    // The writes of its last moments are no sign that it has outlived its probe.
+    let (last_seen, _) = primary.positions.newest()?;
+    let last_moments = primary.positions.extrapolate(last_seen + primary.settings.max_age.get())?;
+    // Nor are positions that a restored primary had reached before it went back.
+    let is_comparable = primary.setback.is_none() && beyond(primary, standby).is_some();
+    (was_unwatched && is_comparable && own.proven() > last_moments.offset).then_some(standby)
 }
 
 fn down_primary(monitor: &Monitor, pair: &ReplicationPair, now: MonoTime) -> Option<usize> {

@@ -21,7 +21,7 @@ const TYPED_RECORDS: &str = "typed-records.jsonl";
 /// They include the notices, which the outbox stores too.
 const EFFECTS: &str = "effects.jsonl";
 
-const CHECKPOINT_SEEDS: u64 = 40;
+const CHECKPOINT_SEEDS: u64 = 60;
 /// The number of steps of a simulation between two checkpoints.
 const CHECKPOINT_INTERVAL: u64 = 199;
 
