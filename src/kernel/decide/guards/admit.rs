@@ -211,7 +211,8 @@ fn unit_hold(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, request: Re
     let working = LazyCell::new(|| assessment.unit.situation.working());
     let busy = others().find_map(|(service, id)| {
         // A run of the replaced move ends with it.
-        let is_replaced = |run| ledger.lead_of(run).is_some_and(|lead| Some(&lead.id) == request.despite);
+        let replaced = request.despite.and_then(|run| ledger.runs.get(run));
+        let is_replaced = |run| replaced.is_some_and(|replaced| ledger.is_replaced_with(run, replaced));
         let is_overruled =
             |run: &RunLedger| request.occasion == Occasion::Command && (run.is_reprotect() || run.is_reinstatement());
         let run = ledger.active_run_of(service).filter(|run| !is_replaced(run) && !is_overruled(run))?;

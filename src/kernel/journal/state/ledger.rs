@@ -302,6 +302,18 @@ impl Ledger {
         self.runs.get(&shared.lead)
     }
 
+    /// True if a run accompanies a move whose lead has ended, with or without success.
+    pub(crate) fn has_outlasted_lead(&self, run: &RunLedger) -> bool {
+        !run.has_moved_roles && self.lead_of(run).is_some_and(|lead| lead.ended.is_some())
+    }
+
+    /// True if an order that replaces one run of a unit ends another too. That one accompanies it, or both have outlasted
+    /// their lead, and would otherwise each keep the other from being replaced.
+    pub(crate) fn is_replaced_with(&self, run: &RunLedger, replaced: &RunLedger) -> bool {
+        self.lead_of(run).is_some_and(|lead| lead.id == replaced.id)
+            || (self.has_outlasted_lead(run) && self.has_outlasted_lead(replaced))
+    }
+
     /// True if a run that accompanies this one has fenced, promoted or moved traffic. `members` are the services of its unit.
     pub(crate) fn has_follower_begun(&self, lead: &RunLedger, members: &[ServiceName]) -> bool {
         let follows = |run: &&RunLedger| self.lead_of(run).is_some_and(|own| own.id == lead.id);

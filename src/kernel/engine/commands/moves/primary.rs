@@ -231,9 +231,18 @@ pub(crate) fn check_order(
             && run.abort.is_none()
             && !has_outdated_step(inputs.settings, run)
     });
+    let run = run.or_else(|| moves_without_lead(inputs, direction).next());
     let run = run.filter(|_| !is_caused(Harm::OperatorIgnored)).map(|run| run.id.clone());
     let (under_way, replaced) = if is_on_its_way { (run, None) } else { (None, run) };
     Ok(Order { replaced, under_way, missing })
+}
+
+/// Returns the other members' parts of a move whose lead has ended. No run is left through which an order would reach them.
+fn moves_without_lead<'a>(inputs: Inputs<'a>, direction: Direction<'a>) -> impl Iterator<Item = &'a RunLedger> {
+    let members = direction.moving_along(inputs.settings, inputs).into_iter();
+    members
+        .filter_map(move |member| member.active_move(inputs.ledger))
+        .filter(move |run| inputs.ledger.has_outlasted_lead(run))
 }
 
 /// Answers an order that `run` is carrying out already. A member of the unit whose own run was aborted goes along again.
@@ -314,18 +323,19 @@ pub(crate) fn make_way(
     direction: Direction<'_>,
 ) -> Result<(), Refusal> {
     let ledger = cx.journal.ledger();
-    let mut astray = Vec::new();
+    let mut ending = Vec::new();
     for member in direction.moving_along(cx.settings, cx.inputs()) {
         if !cx.decider.units().shares_only_traffic(direction.service(), member.service()) {
             let others = active_directions(cx.settings, cx.inputs(), member.service());
             let others = others.into_iter().filter(|other| other.index != member.index);
-            astray.extend(others.filter_map(|other| other.active_move(ledger)).map(|own| own.id.clone()));
+            ending.extend(others.filter_map(|other| other.active_move(ledger)).map(|own| own.id.clone()));
         }
     }
+    ending.extend(moves_without_lead(cx.inputs(), direction).map(|own| own.id.clone()));
     let target =
         KeptTarget::of_unit(cx, direction).ok_or_else(|| Refusal::new(MoveRefusal::ReplacedRunInCall { run }))?;
     let replaced = replace_run(cx, now, run, by, &direction.pair.to);
-    for own in astray {
+    for own in ending {
         if cx.journal.ledger().is_active(&own) {
             dismiss(cx, now, &own, superseded_by(by, &direction.pair.to));
             drive(cx, now);
