@@ -211,8 +211,8 @@ pub(crate) fn conflict_report(
         Conflict::OtherDaemon => ConflictFact::OtherDaemon {
             daemon: other_daemon(inputs.ledger, service).unwrap_or_default().to_owned(),
             label: match first_offer(inputs, now, assessment) {
-                // As after a restart that has left the active database held, beside a standby that is down.
-                Some(ACTIVE) if !member[ACTIVE].database.can_serve() => {
+                // As after a reboot that has left the active database held, or its process stopped.
+                Some(ACTIVE) if !member[ACTIVE].database.can_serve() || member.repair().is_some() => {
                     Some(format!("{service}@{}", assessment.name(ACTIVE)))
                 }
                 None if member.all().all(|id| member[id].database == Database::Down) => None,

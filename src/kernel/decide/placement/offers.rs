@@ -30,6 +30,8 @@ pub(crate) struct Circumstances {
     pub(crate) is_copy_being_overwritten: bool,
     /// True if the active database has no room for a commit.
     pub(crate) is_active_full: bool,
+    /// True if this service is down, and the customers of another still write to one of its active databases.
+    pub(crate) is_active_shared_with_served: bool,
     /// True if the active region would not work even without this daemon's fence.
     pub(crate) is_active_likely_to_fail: bool,
     /// True if the active database is silent behind a fence that does not hide it. It may only be restarting.
@@ -164,7 +166,8 @@ fn is_advisable(member: &ServiceState, circumstances: Circumstances, choice: Cho
         let is_needless_move = choice.region != ACTIVE && (has_own_commands || is_finishing || is_circular);
         is_remedy || is_futile_stay || is_idle_stay || is_needless_move
     });
-    let is_harmless = !has_copy_ahead(member) || is_harmless_beside_copy(member, circumstances, choice);
+    let is_harmless = !costs_served_customers(member, circumstances, choice)
+        && (!has_copy_ahead(member) || is_harmless_beside_copy(member, circumstances, choice));
     // It would give up what a working database has, for a former primary whose application is not known to work either.
     let is_gamble = member[ACTIVE].database == Database::Writable
         && member[choice.region].succession != Succession::Current
@@ -194,6 +197,19 @@ fn is_advisable(member: &ServiceState, circumstances: Circumstances, choice: Cho
         && !member.has_clients(choice.region);
     let is_useless = is_gamble || is_needless_loss || has_no_database || has_no_machines || takes_serving_database;
     choice.is_offered() && !is_left_to_run && is_harmless && !is_useless && !gives_up_saved_writes(member, choice)
+}
+
+/// True for a move that gives up the writes of customers who are served, if no command to stay would come before it. They may be
+/// those of another member. The databases work, so a standby can be brought up to date first.
+fn costs_served_customers(member: &ServiceState, circumstances: Circumstances, choice: Choice) -> bool {
+    let has_own_customers = member.serves(ACTIVE) && way_to_stay(member, circumstances).is_none();
+    let has_writers = member.has_clients(choice.region) && member[choice.region].database.takes_writes();
+    (has_own_customers || circumstances.is_active_shared_with_served)
+        && !circumstances.is_active_full
+        && member[ACTIVE].database == Database::Writable
+        && choice.region != ACTIVE
+        && choice.loss > Writes::WithinRpo
+        && !has_writers
 }
 
 /// True for a former primary that lacks writes which the move under way has brought to its target. Its cost names only the
@@ -314,6 +330,7 @@ mod tests {
             has_region_to_rejoin: false,
             is_copy_being_overwritten: false,
             is_active_full: false,
+            is_active_shared_with_served: false,
             is_active_likely_to_fail: false,
             is_active_silent: false,
             has_active_kept_most: true,

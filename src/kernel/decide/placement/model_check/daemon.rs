@@ -520,6 +520,7 @@ impl Daemon {
         let member = self.member(world, omitted);
         // This world has no disks, and its reprotects need no command.
         let circumstances = Circumstances {
+            is_active_shared_with_served: false,
             serving: Serving::Nowhere,
             has_region_to_rejoin: false,
             is_copy_being_overwritten: false,

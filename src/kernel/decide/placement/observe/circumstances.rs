@@ -9,7 +9,7 @@ use crate::decide::placement::observe::fences::{fencing_move, only_makes_read_on
 use crate::decide::placement::observe::held_up::{is_held_up, open_steps};
 use crate::decide::placement::observe::parts::{is_start_pending, lacks_process, stopped_processes};
 use crate::decide::placement::observe::servers::Observed;
-use crate::decide::placement::observe::serving::serving;
+use crate::decide::placement::observe::serving::{does_active_serve_other_member, serving};
 use crate::decide::placement::observe::source_data::has_source_kept_most;
 use crate::decide::placement::offers::Circumstances;
 use crate::decide::placement::service_state::{ACTIVE, Data, Database, RegionId, Replication, Succession, Writes};
@@ -23,6 +23,7 @@ pub(crate) fn circumstances(inputs: Inputs<'_>, now: Now, assessment: &Assessmen
         has_region_to_rejoin: assessment.member.others().any(|id| can_rejoin(inputs, now, assessment, id)),
         is_copy_being_overwritten: is_fuller_copy_being_overwritten(inputs, assessment),
         is_active_full: Observed::new(inputs, now, assessment.direction(ACTIVE)).is_source_full(),
+        is_active_shared_with_served: assessment.member.outage.is_some() && does_active_serve_other_member(assessment),
         is_active_likely_to_fail: is_active_likely_to_fail(inputs, now, assessment),
         is_active_silent: Observed::new(inputs, now, assessment.direction(ACTIVE)).source() == Database::Down
             && fencing_move(inputs, now, &assessment.directions).is_some_and(|(_, run)| only_makes_read_only(run)),

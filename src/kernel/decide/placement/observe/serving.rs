@@ -151,7 +151,7 @@ fn is_former_primary(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, 
 }
 
 /// True if a service with one of the same databases has its clients in the active region, and serves them.
-fn does_active_serve_other_member(assessment: &Assessment<'_>) -> bool {
+pub(super) fn does_active_serve_other_member(assessment: &Assessment<'_>) -> bool {
     assessment.unit.situation.members.iter().any(|other| {
         other[ACTIVE].traffic == Traffic::Here
             && other.serves(ACTIVE)
