@@ -91,12 +91,17 @@ pub(crate) struct Detector {
     unknown_streak: u32,
     /// The start of the current series of failed observations.
     first_bad: Option<MonoTime>,
-    /// The first failed observation since the last success, or the last one of an isolation that it fell in. It is not a
-    /// vote, so dropping votes after a stall keeps it.
+    /// The first failed observation since the last success. It is not a vote, so dropping votes after a stall keeps it.
     failing_since: Option<MonoTime>,
     /// The duration of that failed attempt, unless it timed out.
     #[serde(skip_serializing_if = "Option::is_none")]
     failed_after: Option<Duration>,
+    /// The first of those failures in which the target's machine answered, as by refusing the connection.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    refusing_since: Option<MonoTime>,
+    /// The last of them that the isolation of this daemon explains, if it explains all before it too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    isolated_until: Option<MonoTime>,
     /// The number of further attempts without an answer after which a failing target no longer counts as answering.
     #[serde(skip_serializing_if = "Option::is_none")]
     answering_for: Option<NonZeroU32>,
@@ -192,6 +197,8 @@ impl Detector {
             first_bad: None,
             failing_since: None,
             failed_after: None,
+            refusing_since: None,
+            isolated_until: None,
             answering_for: None,
             seen: MonoTime::ZERO,
             latest: None,
@@ -262,6 +269,9 @@ impl Detector {
             self.update_degraded(cause.is_none());
         }
         self.latest = Some(LatestObservation { started, cause });
+        if health == Health::Down && !matches!(self.latest_cause(), Some(CauseKind::Timeout | CauseKind::Unreachable)) {
+            self.refusing_since.get_or_insert(started);
+        }
         self.answering_for = match health {
             Health::Up if self.health != Some(Health::Down) => None,
             Health::Down if self.got_no_answer() && !hangs => {
@@ -288,11 +298,6 @@ impl Detector {
         {
             self.failed_after.get_or_insert(now.since(*started).min(self.settings.timeout.get()));
         }
-    }
-
-    /// Lets the failures count only from the newest attempt, because the earlier ones say nothing about the target.
-    pub(crate) fn discount_earlier_failures(&mut self) {
-        (self.failing_since, self.failed_after) = (self.attempted_at(), None);
     }
 
     /// Returns how long the target may have kept working after the first failed attempt started. If that attempt timed
@@ -382,7 +387,7 @@ impl Detector {
 
     fn record_success(&mut self, started: MonoTime) {
         self.last_up = Some(started);
-        (self.failing_since, self.failed_after) = (None, None);
+        self.forget_failures();
         self.failure_streak = 0;
         self.unknown_streak = 0;
         self.success_streak = self.success_streak.saturating_add(1);
@@ -395,6 +400,10 @@ impl Detector {
             self.first_bad = None;
             self.conclude(Health::Up, started);
         }
+    }
+
+    fn forget_failures(&mut self) {
+        (self.failing_since, self.failed_after, self.refusing_since, self.isolated_until) = (None, None, None, None);
     }
 
     fn update_degraded(&mut self, is_healthy: bool) {
@@ -433,7 +442,7 @@ impl Detector {
             self.success_streak = 0;
             self.failure_streak = 0;
             self.first_bad = None;
-            (self.failing_since, self.failed_after) = (None, None);
+            self.forget_failures();
             self.conclude(Health::Unknown, started);
         }
     }
@@ -578,6 +587,26 @@ impl Detector {
     /// Returns the start of the failures observed since the last success.
     pub(crate) fn failing_since(&self) -> Option<MonoTime> {
         self.failing_since
+    }
+
+    pub(crate) fn refusing_since(&self) -> Option<MonoTime> {
+        self.refusing_since
+    }
+
+    pub(crate) fn isolated_until(&self) -> Option<MonoTime> {
+        self.isolated_until
+    }
+
+    /// Notes that the isolation of this daemon explains the failures so far, unless the target has answered one.
+    pub(crate) fn note_isolation(&mut self) {
+        if self.refusing_since.is_none() {
+            self.isolated_until = self.attempted_at();
+        }
+    }
+
+    /// True if an earlier process has seen it down, and nobody has seen it up since.
+    pub(crate) fn has_stayed_down(&self) -> bool {
+        self.earlier_downtime.as_deref().is_some_and(|down| self.last_up <= Some(down.start))
     }
 
     /// Returns the highest lag that was measured from `since` on.

@@ -30,18 +30,16 @@ impl Monitor {
         let has_failed = observation.health() == Health::Down;
         let change = self.detectors[index].observe(started, observation);
         if has_failed && change != Change::Late && self.has_only_failed_in_isolation(index, started) {
-            self.detectors[index].discount_earlier_failures();
+            self.detectors[index].note_isolation();
         }
         change
     }
 
-    /// True if this daemon has no network, and has not been seen to have one since a probe first failed.
-    ///
-    /// The first failure dates the end of a primary's writes. One that our own isolation explains must not: the primary may
-    /// have gone on for minutes, while a standby fell behind (S5, S15).
+    /// True if this daemon has no network, and has not been seen to have one since a probe began to fail.
     fn has_only_failed_in_isolation(&self, index: usize, now: MonoTime) -> bool {
         let (detector, settings) = (&self.detectors[index], &self.settings);
-        let Some(failing_since) = detector.failing_since().filter(|_| !self.is_anchor(index)) else { return false };
+        let failing_since = detector.failing_since().max(detector.isolated_until());
+        let Some(failing_since) = failing_since.filter(|_| !self.is_anchor(index)) else { return false };
         // An anchor that has answered while that attempt was under way may have done so just before the isolation.
         let failed_by = failing_since + detector.settings.timeout.get();
         if settings.anchors.is_empty() {

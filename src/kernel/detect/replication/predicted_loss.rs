@@ -52,16 +52,19 @@ impl Monitor {
         let mut elsewhere = Cow::Borrowed(&local.peer_last_up);
         let is_down_locally = local.health() == Some(Health::Down) && local.is_fresh(now);
         let mut first_failure = if is_down_locally { local.failing_since() } else { None };
+        // Failures that our own isolation explains date nothing: the primary may have gone on for minutes, while a standby
+        // fell behind (S15). That does not matter if an earlier process or another vantage has seen it fail.
+        let mut isolated_until = local.isolated_until().filter(|_| is_down_locally && !local.has_stayed_down());
         for peer in self.peers[index].iter().filter(|peer| peer.is_fresh(now, local.settings.max_age)) {
             if let (Health::Down, Some(first)) = (peer.health, peer.first_bad) {
-                first_failure = first_failure.max(Some(first));
+                (first_failure, isolated_until) = (first_failure.max(Some(first)), None);
                 // The peer saw it up at the previous attempt.
                 elsewhere.to_mut().record(&peer.domain, first.minus(local.settings.interval.get()));
             }
         }
         let is_down = self.down_since(index, now).is_some();
         // One successful response does not make it Up, but a server that responds may accept writes.
-        let down_since = if is_down { first_failure } else { None };
+        let down_since = if is_down { first_failure.max(isolated_until) } else { None };
         let ended = down_since.map(|first_failure| {
             local.last_up.max(elsewhere.latest()).map_or(first_failure, |up| up.max(first_failure))
                 + local.time_to_failure()

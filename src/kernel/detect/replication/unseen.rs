@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::detect::detector::Detector;
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::lineage::check_lineage;
-use crate::model::{MonoTime, ReplicationPair};
+use crate::model::{Health, MonoTime, ReplicationPair};
 
 /// Returns how much log the pair's standby has beyond the last known position of a primary that is down.
 pub(crate) fn received(monitor: &Monitor, pair: &ReplicationPair, now: MonoTime) -> Option<u64> {
@@ -38,7 +38,8 @@ pub(super) fn loss(monitor: &Monitor, pair: &ReplicationPair, complete_until: Mo
 /// Returns the lag that the standby reported when it last received something, if the primary was out of reach by then.
 fn last_reported_lag(monitor: &Monitor, pair: &ReplicationPair, now: MonoTime) -> Option<Duration> {
     let (primary, standby) = (monitor.detector_at(down_primary(monitor, pair, now)?), monitor.detector(&pair.standby)?);
-    let fed_at = standby.received.as_ref()?.advanced_by?;
+    // A later report includes the silence since the primary's end.
+    let fed_at = standby.received.as_ref()?.advanced_by.filter(|_| !has_advanced_unwatched(standby))?;
     let (last_seen, _) = primary.log_history.newest()?;
     let (_, lag) = standby.lag_at(fed_at).filter(|(at, _)| *at > last_seen + primary.settings.max_age.get())?;
     // Until it has passed that position, the positions say more. Its report may include what it only has to replay.
@@ -51,8 +52,10 @@ fn time_fed_without(monitor: &Monitor, pair: &ReplicationPair, complete_until: M
         let next_attempt = advanced_after(standby)? + standby.settings.interval.get();
         Some(standby.received.as_ref()?.advanced_by.unwrap_or(next_attempt))
     };
-    let fed = standbys_ahead(monitor, pair, now).chain(fed_unwatched(monitor, pair, now));
-    let Some(fed_until) = fed.filter_map(advanced_by).max() else { return Duration::ZERO };
+    let fed_to_others = standbys_ahead(monitor, pair, now).filter_map(advanced_by);
+    let Some(fed_until) = fed_to_others.chain(fed_unwatched_until(monitor, pair, now)).max() else {
+        return Duration::ZERO;
+    };
     let mut missing_since = complete_until;
     if received(monitor, pair, now) > Some(0)
         && let Some(own) = monitor.detector(&pair.standby).and_then(advanced_after)
@@ -62,18 +65,38 @@ fn time_fed_without(monitor: &Monitor, pair: &ReplicationPair, complete_until: M
     fed_until.since(missing_since)
 }
 
-/// Returns the pair's standby if the primary has gone on feeding it while the daemon reached neither, as when its route to
-/// all regions was broken. Nothing shows whether the standby kept up until the end of that.
-fn fed_unwatched<'a>(monitor: &'a Monitor, pair: &ReplicationPair, now: MonoTime) -> Option<&'a Detector> {
-    let (primary, standby) = (monitor.detector_at(down_primary(monitor, pair, now)?), monitor.detector(&pair.standby)?);
+/// Returns the latest end of the primary's writes, if it has gone on feeding the pair's standby while the daemon reached neither,
+/// as when its route to all regions was broken. Nothing shows whether the standby kept up until then.
+fn fed_unwatched_until(monitor: &Monitor, pair: &ReplicationPair, now: MonoTime) -> Option<MonoTime> {
+    let index = down_primary(monitor, pair, now)?;
+    let (primary, standby) = (monitor.detector_at(index), monitor.detector(&pair.standby)?);
     let own = standby.received.as_ref()?;
-    let was_unwatched = own.advanced_by?.since(own.advanced_after?) > standby.settings.max_age.get();
     // The writes of its last moments are no sign that it has outlived its probe.
     let (last_seen, _) = primary.positions.newest()?;
     let last_moments = primary.positions.extrapolate(last_seen + primary.settings.max_age.get())?;
     // Nor are positions that a restored primary had reached before it went back.
     let is_comparable = primary.setback.is_none() && beyond(primary, standby).is_some();
-    (was_unwatched && is_comparable && own.proven() > last_moments.offset).then_some(standby)
+    let until = own
+        .advanced_by
+        .into_iter()
+        .chain(primary.refusing_since())
+        .chain(failure_seen_by_others(monitor, index, now))
+        .min();
+    until.filter(|_| has_advanced_unwatched(standby) && is_comparable && own.proven() > last_moments.offset)
+}
+
+/// True if a standby has reached its position in a gap of its observations.
+fn has_advanced_unwatched(standby: &Detector) -> bool {
+    let observations = standby.received.as_ref().and_then(|own| own.advanced_after.zip(own.advanced_by));
+    observations.is_some_and(|(before, after)| after.since(before) > standby.settings.max_age.get())
+}
+
+/// Returns the time at which another vantage has seen a primary fail, if it still reached it when this daemon did not.
+fn failure_seen_by_others(monitor: &Monitor, primary: usize, now: MonoTime) -> Option<MonoTime> {
+    let local = monitor.detector_at(primary);
+    let votes = monitor.peers[primary].iter().filter(|vote| vote.is_fresh(now, local.settings.max_age));
+    let failed_at = votes.filter(|vote| vote.health == Health::Down).filter_map(|vote| vote.first_bad).max()?;
+    (failed_at > local.failing_since()? + local.settings.interval.get()).then_some(failed_at)
 }
 
 fn down_primary(monitor: &Monitor, pair: &ReplicationPair, now: MonoTime) -> Option<usize> {

@@ -80,12 +80,9 @@ impl Monitor {
             let isolated = vote.first_bad.is_some_and(|since| self.is_isolated_since(since));
             let health = if isolated && vote.health == Health::Down { Health::Unknown } else { vote.health };
             let age_ms = |at: MonoTime| u64::try_from(now.mono.since(at).as_millis()).unwrap_or(u64::MAX);
-            // The others take this for the end of the target's writes. A stall of this daemon must not move it, and its
-            // isolation must. A single success does not end an outage.
-            let first_bad = vote.first_bad.map(|first| match detector.failing_since() {
-                Some(since) if detector.last_up < Some(first) => since,
-                _ => first,
-            });
+            // The others take this for the end of the target's writes, so a stall of this daemon must not move it.
+            let first_bad =
+                vote.first_bad.map(|first| detector.failing_since().map_or(first, |since| since.min(first)));
             Some(BallotVote {
                 probe: detector.settings.name.clone(),
                 target: detector.settings.target.clone(),

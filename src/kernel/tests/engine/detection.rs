@@ -9,7 +9,7 @@ use crate::harness::Harness;
 use crate::settings::*;
 
 /// Returns settings with two anchors, of which one must respond.
-fn with_anchors() -> Settings {
+pub(crate) fn with_anchors() -> Settings {
     settings_with(|s| {
         s.probes.extend([probe("dns1"), probe("dns2")]);
         s.anchors = vec!["dns1".into(), "dns2".into()];

@@ -1,6 +1,7 @@
 //! Data loss predicted from the log positions of the primary and the standby.
 
 use crate::commands::failover_with_loss;
+use crate::detection::with_anchors;
 use failoverd_kernel::model::*;
 
 use crate::harness::Harness;
@@ -218,4 +219,46 @@ fn replica_emptied_by_primary_makes_lag_unknown() {
         );
         assert_eq!(decision_after_outage(harness), decision, "{keys} keys");
     }
+}
+
+/// Nothing answers for 90 s, beyond the RPO of one minute, while the primary fails with this cause.
+fn decision_after_isolation(cause: CauseKind) -> String {
+    let mut harness = Harness::settled(with_anchors());
+    feed_facts(&mut harness, 1..10, primary_facts, standby_facts);
+    harness.fail_probes(&["dns1", "dns2"]);
+    harness.start_outage();
+    harness.set_observation("db", ProbeObservation::down(cause, "no login"));
+    harness.run_for(90);
+    for anchor in ["dns1", "dns2"] {
+        harness.set_observation(anchor, up());
+    }
+    harness.run_for(30);
+    harness.decision()
+}
+
+#[test]
+fn isolation_counts_as_loss_unless_the_primary_refuses_connections() {
+    assert_eq!(decision_after_isolation(CauseKind::Timeout), "hold:lag_above_rpo");
+    assert_eq!(decision_after_isolation(CauseKind::ConnectionRefused), "hold:already_run");
+}
+
+/// The standby is out of sight for 90 s, and returns with the log up to `received`. It still waits for its primary.
+fn decision_after_gap(cause: CauseKind, received: u64) -> String {
+    let mut harness = Harness::settled(settings());
+    feed_facts(&mut harness, 1..10, primary_facts, standby_facts);
+    harness.start_outage();
+    harness.set_observation("db", ProbeObservation::down(cause, "no login"));
+    harness.fail_probes(&["standby"]);
+    harness.run_for(90);
+    let last_message = Some(std::time::Duration::from_secs(89));
+    harness.set_observation("standby", up_with(ProbeFacts { last_message, ..standby_facts(received) }));
+    harness.run_for(30);
+    harness.decision()
+}
+
+#[test]
+fn gap_counts_as_loss_only_if_the_primary_may_have_gone_on() {
+    assert_eq!(decision_after_gap(CauseKind::Timeout, 40), "hold:lag_above_rpo");
+    assert_eq!(decision_after_gap(CauseKind::Timeout, 10), "hold:already_run", "only the writes of its last second");
+    assert_eq!(decision_after_gap(CauseKind::ConnectionRefused, 40), "hold:already_run");
 }
