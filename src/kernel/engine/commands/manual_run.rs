@@ -16,7 +16,7 @@ use crate::engine::commands::moves::lookup::{
     FailoverTarget, needs_recovery, refuse_last_fence, refuse_reprotect_plan, require_active, require_failover_target,
 };
 use crate::engine::commands::moves::primary::{
-    Order, check_order, leading_direction, make_way, reinstate, repeat_order, way_back_of_unit,
+    Order, check_order, gather_unit, leading_direction, make_way, reinstate, repeat_order, way_back_of_unit,
 };
 use crate::engine::commands::repeated_signal::refuse_repeated_signal;
 use crate::event::permissions::Authorized;
@@ -212,8 +212,9 @@ fn start_manual_run(
         Ok(approvers) => approvers.into_names(),
         Err(pending) => return Ok(pending),
     };
-    if let Some((run, direction)) = replaced.zip(direction) {
-        let result = make_way(cx, now, &run, &by, direction);
+    if let Some(direction) = direction {
+        let result = replaced.map_or(Ok(()), |run| make_way(cx, now, &run, &by, direction));
+        let result = result.and_then(|()| gather_unit(cx, now, &by, direction));
         earlier.keep_if_refused(cx, now, result)?;
     }
     let incident = incident.or_else(|| {
