@@ -14,7 +14,7 @@ use crate::decide::guards::guard::GuardContext;
 use crate::decide::guards::target::{StandbyApplication, lacks_only_application, member_loss_hold, target_guards_with};
 use crate::decide::outlook::predict_outlook;
 use crate::decide::placement::action::Action;
-use crate::decide::placement::advice::{advise, cost_of, with_other_choices};
+use crate::decide::placement::advice::{advise, cost_of, warn_of_served_member, with_other_choices};
 use crate::decide::placement::observe::alert_state::is_adoptable;
 use crate::decide::placement::observe::fault::{lossless_plan, unproven_benefit};
 use crate::decide::placement::observe::other_rejoin::awaits_rejoin_by_other;
@@ -159,7 +159,9 @@ fn remedy(cx: GuardContext<'_>, id: &IncidentId, reason: &Hold) -> Option<Vec<Su
         }
         Hold::LagUnknown { .. } | Hold::LagAboveRpo { .. } => {
             let rejoin = suggest_rejoin(inputs, now, &scenario.service);
-            Some(rejoin.into_iter().chain([lasting_remedy(cx, id, reason)?]).collect())
+            let direction = Direction::named(inputs.settings, inputs, &scenario.name);
+            let warning = direction.and_then(|direction| warn_of_served_member(inputs, now, direction));
+            Some(rejoin.into_iter().chain(warning).chain([lasting_remedy(cx, id, reason)?]).collect())
         }
         Hold::AlreadyRun { .. } if needs_rejoin(inputs, now, scenario, reason) => {
             Some(vec![suggest_rejoin(inputs, now, &scenario.service)?])

@@ -75,6 +75,11 @@ pub(crate) enum Suggestion {
     Compare {
         service: ServiceName,
     },
+    /// The move would give up the writes of `served`, which moves with the service and works where it is.
+    MindServedMember {
+        service: ServiceName,
+        served: ServiceName,
+    },
     Explain {
         label: String,
     },
@@ -119,6 +124,10 @@ impl fmt::Display for Suggestion {
                     "Every choice loses more than the RPO, so a person must compare: `failoverd explain {service}`"
                 )
             }
+            Self::MindServedMember { service, served } => write!(
+                f,
+                "{served} still works, and would move too and lose its writes, so look first: `failoverd explain {service}`"
+            ),
             Self::Explain { label } => write!(f, "To see what must change: `failoverd explain {label}`"),
         }
     }

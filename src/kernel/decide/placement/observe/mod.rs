@@ -117,6 +117,16 @@ impl<'a> Assessment<'a> {
         self.unit.situation.destination_of(&self.member) == Some(region)
     }
 
+    /// Returns another member that works where it is, and would lose more than its RPO if the unit went to this region.
+    pub(crate) fn served_member_at_loss(&self, region: RegionId) -> Option<&ServiceName> {
+        let (situation, unit_region) = (&self.unit.situation, self.member.unit_regions[region.0]);
+        let working = situation.working();
+        let loses =
+            |other: &ServiceState| other.region_at(unit_region).is_some_and(|id| other[id].lacks > Writes::WithinRpo);
+        let mut others = self.unit.ids.iter().filter(|(_, id)| **id != self.id);
+        others.find(|(_, id)| working[id.0] && loses(situation.member(**id))).map(|(service, _)| service)
+    }
+
     /// Returns the amount behind [`ServiceState::writes_only_in`].
     pub(crate) fn amount_only_in(&self, holder: RegionId, other: RegionId) -> Amount {
         let reading = &self.unit.readings[self.id.0];
