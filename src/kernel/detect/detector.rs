@@ -99,7 +99,7 @@ pub(crate) struct Detector {
     /// The first of those failures in which the target's machine answered, as by refusing the connection.
     #[serde(skip_serializing_if = "Option::is_none")]
     refusing_since: Option<MonoTime>,
-    /// The last of them that the isolation of this daemon explains, if it explains all before it too.
+    /// The last of them that the network of this daemon may explain, if it may explain all before it too.
     #[serde(skip_serializing_if = "Option::is_none")]
     isolated_until: Option<MonoTime>,
     /// The number of further attempts without an answer after which a failing target no longer counts as answering.
@@ -269,7 +269,7 @@ impl Detector {
             self.update_degraded(cause.is_none());
         }
         self.latest = Some(LatestObservation { started, cause });
-        if health == Health::Down && !matches!(self.latest_cause(), Some(CauseKind::Timeout | CauseKind::Unreachable)) {
+        if health == Health::Down && self.was_refused() {
             self.refusing_since.get_or_insert(started);
         }
         self.answering_for = match health {
@@ -363,6 +363,11 @@ impl Detector {
 
     pub(crate) fn latest_cause(&self) -> Option<CauseKind> {
         Some(self.latest.as_ref()?.cause.as_ref()?.kind)
+    }
+
+    /// True if the newest attempt has failed in another way than by silence.
+    pub(crate) fn was_refused(&self) -> bool {
+        self.latest_cause().is_some_and(|cause| !matches!(cause, CauseKind::Timeout | CauseKind::Unreachable))
     }
 
     fn got_no_answer(&self) -> bool {
@@ -597,11 +602,9 @@ impl Detector {
         self.isolated_until
     }
 
-    /// Notes that the isolation of this daemon explains the failures so far, unless the target has answered one.
+    /// Notes that the network of this daemon may explain the failures so far.
     pub(crate) fn note_isolation(&mut self) {
-        if self.refusing_since.is_none() {
-            self.isolated_until = self.attempted_at();
-        }
+        (self.isolated_until, self.refusing_since) = (self.attempted_at(), None);
     }
 
     /// True if an earlier process has seen it down, and nobody has seen it up since.

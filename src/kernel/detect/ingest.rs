@@ -2,6 +2,7 @@
 
 use crate::detect::detector::Change;
 use crate::detect::monitor::Monitor;
+use crate::detect::own_failure::is_failure_ours;
 use crate::detect::voting::quorum::PeerVote;
 use crate::detect::window::Sample;
 use crate::event::{EngineEffect, ReceivedVote};
@@ -29,26 +30,10 @@ impl Monitor {
     pub(crate) fn observe(&mut self, index: usize, started: MonoTime, observation: ProbeObservation) -> Change {
         let has_failed = observation.health() == Health::Down;
         let change = self.detectors[index].observe(started, observation);
-        if has_failed && change != Change::Late && self.has_only_failed_in_isolation(index, started) {
+        if has_failed && change != Change::Late && is_failure_ours(self, index, started) {
             self.detectors[index].note_isolation();
         }
         change
-    }
-
-    /// True if this daemon has no network, and has not been seen to have one since a probe began to fail.
-    fn has_only_failed_in_isolation(&self, index: usize, now: MonoTime) -> bool {
-        let (detector, settings) = (&self.detectors[index], &self.settings);
-        let failing_since = detector.failing_since().max(detector.isolated_until());
-        let Some(failing_since) = failing_since.filter(|_| !self.is_anchor(index)) else { return false };
-        // An anchor that has answered while that attempt was under way may have done so just before the isolation.
-        let failed_by = failing_since + detector.settings.timeout.get();
-        if settings.anchors.is_empty() {
-            // Silence is the only sign of a lost witness, so it must have lasted.
-            let since = failed_by.min(now.minus(detector.settings.max_age.get()));
-            return self.is_isolated_since(since);
-        }
-        let answered = self.anchors().filter(|anchor| anchor.last_up >= Some(failed_by)).count();
-        self.are_anchors_lost() && answered < settings.anchors_at_least as usize
     }
 
     /// Records that the result of a probe's newest attempt had arrived by `now`.
@@ -230,7 +215,7 @@ impl Monitor {
     }
 
     /// Returns true if too few anchors responded to their latest attempts.
-    fn are_anchors_lost(&self) -> bool {
+    pub(super) fn are_anchors_lost(&self) -> bool {
         let anchors = self.settings.anchors.iter().filter_map(|anchor| self.index.get(anchor));
         let lost = anchors.filter(|anchor| {
             let anchor = &self.detectors[**anchor];

@@ -7,6 +7,7 @@ pub(crate) mod flap;
 pub(crate) mod ingest;
 pub(crate) mod local_failover;
 pub(crate) mod monitor;
+mod own_failure;
 pub(crate) mod replication;
 pub(crate) mod settings_ref;
 pub(crate) mod sparse;

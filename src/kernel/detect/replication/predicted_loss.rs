@@ -52,12 +52,13 @@ impl Monitor {
         let mut elsewhere = Cow::Borrowed(&local.peer_last_up);
         let is_down_locally = local.health() == Some(Health::Down) && local.is_fresh(now);
         let mut first_failure = if is_down_locally { local.failing_since() } else { None };
-        // Failures that our own isolation explains date nothing: the primary may have gone on for minutes, while a standby
-        // fell behind (S15). That does not matter if an earlier process or another vantage has seen it fail.
-        let mut isolated_until = local.isolated_until().filter(|_| is_down_locally && !local.has_stayed_down());
+        // Failures that may be ours date nothing. That does not matter if an earlier process or a quorum has seen it fail.
+        let isolated_until = local.isolated_until().filter(|_| {
+            is_down_locally && !local.has_stayed_down() && unseen::failure_seen_by_others(self, index, now).is_none()
+        });
         for peer in self.peers[index].iter().filter(|peer| peer.is_fresh(now, local.settings.max_age)) {
             if let (Health::Down, Some(first)) = (peer.health, peer.first_bad) {
-                (first_failure, isolated_until) = (first_failure.max(Some(first)), None);
+                first_failure = first_failure.max(Some(first));
                 // The peer saw it up at the previous attempt.
                 elsewhere.to_mut().record(&peer.domain, first.minus(local.settings.interval.get()));
             }

@@ -3,6 +3,7 @@
 //! A primary that is down may only be out of the daemon's reach. If it goes on feeding one standby, that proves what the
 //! others lack, and its own last position no longer says how far behind that one is.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::detect::detector::Detector;
@@ -76,12 +77,10 @@ fn fed_unwatched_until(monitor: &Monitor, pair: &ReplicationPair, now: MonoTime)
     let last_moments = primary.positions.extrapolate(last_seen + primary.settings.max_age.get())?;
     // Nor are positions that a restored primary had reached before it went back.
     let is_comparable = primary.setback.is_none() && beyond(primary, standby).is_some();
-    let until = own
-        .advanced_by
-        .into_iter()
-        .chain(primary.refusing_since())
-        .chain(failure_seen_by_others(monitor, index, now))
-        .min();
+    // Vantages that lost it when this daemon did have not seen what the standby proves.
+    let is_later = |at: &MonoTime| Some(at.minus(primary.settings.interval.get())) > primary.failing_since();
+    let seen_by_others = failure_seen_by_others(monitor, index, now).filter(is_later);
+    let until = own.advanced_by.into_iter().chain(primary.refusing_since()).chain(seen_by_others).min();
     until.filter(|_| has_advanced_unwatched(standby) && is_comparable && own.proven() > last_moments.offset)
 }
 
@@ -91,12 +90,14 @@ fn has_advanced_unwatched(standby: &Detector) -> bool {
     observations.is_some_and(|(before, after)| after.since(before) > standby.settings.max_age.get())
 }
 
-/// Returns the time at which another vantage has seen a primary fail, if it still reached it when this daemon did not.
-fn failure_seen_by_others(monitor: &Monitor, primary: usize, now: MonoTime) -> Option<MonoTime> {
-    let local = monitor.detector_at(primary);
-    let votes = monitor.peers[primary].iter().filter(|vote| vote.is_fresh(now, local.settings.max_age));
-    let failed_at = votes.filter(|vote| vote.health == Health::Down).filter_map(|vote| vote.first_bad).max()?;
-    (failed_at > local.failing_since()? + local.settings.interval.get()).then_some(failed_at)
+/// Returns the time at which a quorum of other vantages, and at least two, have seen a primary fail. One alone may only have lost
+/// the link that the standby has lost too.
+pub(super) fn failure_seen_by_others(monitor: &Monitor, primary: usize, now: MonoTime) -> Option<MonoTime> {
+    let max_age = monitor.detector_at(primary).settings.max_age;
+    let down =
+        || monitor.peers[primary].iter().filter(|vote| vote.health == Health::Down && vote.is_fresh(now, max_age));
+    let domains: BTreeSet<_> = down().map(|vote| &vote.domain).collect();
+    down().filter_map(|vote| vote.first_bad).max().filter(|_| domains.len() >= monitor.settings.quorum.max(2) as usize)
 }
 
 fn down_primary(monitor: &Monitor, pair: &ReplicationPair, now: MonoTime) -> Option<usize> {

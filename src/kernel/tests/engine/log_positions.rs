@@ -221,11 +221,13 @@ fn replica_emptied_by_primary_makes_lag_unknown() {
     }
 }
 
-/// Nothing answers for 90 s, beyond the RPO of one minute, while the primary fails with this cause.
-fn decision_after_isolation(cause: CauseKind) -> String {
+/// The anchors and the primary fail with these causes for 90 s, beyond the RPO of one minute.
+fn decision_after_isolation(anchors: CauseKind, cause: CauseKind) -> String {
     let mut harness = Harness::settled(with_anchors());
     feed_facts(&mut harness, 1..10, primary_facts, standby_facts);
-    harness.fail_probes(&["dns1", "dns2"]);
+    for anchor in ["dns1", "dns2"] {
+        harness.set_observation(anchor, ProbeObservation::down(anchors, "no connection"));
+    }
     harness.start_outage();
     harness.set_observation("db", ProbeObservation::down(cause, "no login"));
     harness.run_for(90);
@@ -237,18 +239,21 @@ fn decision_after_isolation(cause: CauseKind) -> String {
 }
 
 #[test]
-fn isolation_counts_as_loss_unless_the_primary_refuses_connections() {
-    assert_eq!(decision_after_isolation(CauseKind::Timeout), "hold:lag_above_rpo");
-    assert_eq!(decision_after_isolation(CauseKind::ConnectionRefused), "hold:already_run");
+fn isolation_counts_as_loss_unless_only_the_primary_refuses_connections() {
+    use CauseKind::{ConnectionRefused, Timeout};
+    assert_eq!(decision_after_isolation(Timeout, Timeout), "hold:lag_above_rpo");
+    assert_eq!(decision_after_isolation(Timeout, ConnectionRefused), "hold:already_run");
+    assert_eq!(decision_after_isolation(ConnectionRefused, ConnectionRefused), "hold:lag_above_rpo", "our firewall");
 }
 
-/// The standby is out of sight for 90 s, and returns with the log up to `received`. It still waits for its primary.
+/// The standby is lost 3 s after its primary, and returns 90 s later with the log up to `received`. It still waits for its primary.
 fn decision_after_gap(cause: CauseKind, received: u64) -> String {
     let mut harness = Harness::settled(settings());
     feed_facts(&mut harness, 1..10, primary_facts, standby_facts);
     harness.start_outage();
     harness.set_observation("db", ProbeObservation::down(cause, "no login"));
-    harness.fail_probes(&["standby"]);
+    harness.run_for(3);
+    harness.set_observation("standby", ProbeObservation::down(CauseKind::Timeout, "no answer"));
     harness.run_for(90);
     let last_message = Some(std::time::Duration::from_secs(89));
     harness.set_observation("standby", up_with(ProbeFacts { last_message, ..standby_facts(received) }));
@@ -261,4 +266,19 @@ fn gap_counts_as_loss_only_if_the_primary_may_have_gone_on() {
     assert_eq!(decision_after_gap(CauseKind::Timeout, 40), "hold:lag_above_rpo");
     assert_eq!(decision_after_gap(CauseKind::Timeout, 10), "hold:already_run", "only the writes of its last second");
     assert_eq!(decision_after_gap(CauseKind::ConnectionRefused, 40), "hold:already_run");
+}
+
+#[test]
+fn primary_that_alone_has_refused_connections_stays_stopped_when_it_vanishes() {
+    let mut harness = Harness::settled(settings());
+    feed_facts(&mut harness, 1..10, primary_facts, standby_facts);
+    let silence = || ProbeObservation::down(CauseKind::Timeout, "no answer");
+    harness.start_outage();
+    harness.set_observation("standby", silence());
+    harness.run_for(3);
+    harness.set_observation("db", silence());
+    harness.run_for(90);
+    harness.set_observation("standby", up_with(standby_facts(9)));
+    harness.run_for(30);
+    assert_eq!(harness.decision(), "hold:already_run");
 }
