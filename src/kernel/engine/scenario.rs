@@ -16,12 +16,14 @@ use crate::decide::regions::stored::Direction;
 use crate::decide::regions::target::is_left_to_other;
 use crate::engine::probe_down::track_down_probes;
 use crate::model::indexes::ScenarioIndex;
-use crate::model::{Hold, IncidentId, Now, PolicyDecision, ScenarioSettings, Truth};
+use crate::model::{AbortCause, Hold, IncidentId, Now, PolicyDecision, ScenarioSettings, Truth};
 use crate::run::context::RunContext;
 use crate::run::drain::give_way_to_drain;
 use crate::run::one_way::fence::fence_returned;
+use crate::run::placement::gather::gather_unit;
 use crate::run::placement::supervise::supervise;
 use crate::run::start::start_run;
+use crate::wording::endings::AbortReason;
 
 /// The state of a scenario's outage, once its evidence is recorded.
 pub(super) struct TrackedOutage {
@@ -119,6 +121,11 @@ pub(super) fn respond(
     let Some(decided) = decided else { return false };
     let Some(trigger) = announce(&mut cx.decide_context(), now, index, scenario, &decided) else { return false };
     let incident = cx.journal.ledger().incidents[&decided.incident].clone();
+    if let Some(direction) = Direction::at(cx.settings, index) {
+        let cause = AbortCause::Superseded { reason: AbortReason::UnitMoves.to_string() };
+        // The outage does not wait for a call in flight. That member joins its unit once the move is over.
+        gather_unit(cx, now, direction, &cause).ok();
+    }
     start_run(cx, now, scenario, Some(&incident), trigger);
     true
 }

@@ -4,12 +4,12 @@ use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::placement::observe::evidence::evidence;
 use crate::decide::placement::observe::progress::arrived_member;
 use crate::decide::policy::effective_mode;
-use crate::decide::regions::stored::{Direction, roles_after_move, store_roles};
+use crate::decide::regions::stored::{Direction, active_directions, roles_after_move, store_roles};
 use crate::decide::sizes::differences::compare_after_move;
 use crate::journal::state::run::RunLedger;
 use crate::model::response::service_roles::{Consent, SharedMove};
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{AbortCause, Importance, Mode, Now, RunId};
+use crate::model::{AbortCause, Importance, Mode, Now, RunId, Settings};
 use crate::plan::moves::moves;
 use crate::wording::ServiceFact;
 
@@ -45,6 +45,20 @@ pub(crate) fn move_left_by_abort(inputs: Inputs<'_>, direction: Direction<'_>) -
         && own.ended.is_some()
         && matches!(own.abort_cause(), Some(AbortCause::Operator { .. }));
     (was_aborted && lead.ended.is_none() && lead.abort.is_none()).then(|| lead.id.clone())
+}
+
+/// Returns the directions along which other members have yet to join their unit, in the region that `next` leaves.
+pub(crate) fn late_members<'a>(
+    settings: &'a Settings,
+    inputs: Inputs<'_>,
+    now: Now,
+    next: Direction<'_>,
+) -> Vec<Direction<'a>> {
+    let others = inputs.decider.units().group_of(next.service()).iter().filter(|other| *other != next.service());
+    others
+        .flat_map(|other| active_directions(settings, inputs, other))
+        .filter(|own| own.pair.to == next.pair.from && arrived_member(inputs, now, *own).is_some())
+        .collect()
 }
 
 /// Records the direction's `to` as the active region, if the unit has moved there. The service's other parts are then

@@ -16,7 +16,7 @@ use crate::engine::commands::moves::lookup::{
     FailoverTarget, needs_recovery, refuse_last_fence, refuse_reprotect_plan, require_active, require_failover_target,
 };
 use crate::engine::commands::moves::primary::{
-    Order, check_order, gather_unit, leading_direction, make_way, reinstate, repeat_order, way_back_of_unit,
+    Order, check_order, gather_for_order, leading_direction, make_way, reinstate, repeat_order, way_back_of_unit,
 };
 use crate::engine::commands::repeated_signal::refuse_repeated_signal;
 use crate::event::permissions::Authorized;
@@ -214,7 +214,7 @@ fn start_manual_run(
     };
     if let Some(direction) = direction {
         let result = replaced.map_or(Ok(()), |run| make_way(cx, now, &run, &by, direction));
-        let result = result.and_then(|()| gather_unit(cx, now, &by, direction));
+        let result = result.and_then(|()| gather_for_order(cx, now, &by, direction));
         earlier.keep_if_refused(cx, now, result)?;
     }
     let incident = incident.or_else(|| {

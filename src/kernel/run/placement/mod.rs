@@ -4,6 +4,7 @@
 
 mod act;
 pub(crate) mod ending;
+pub(crate) mod gather;
 pub(crate) mod kept_target;
 pub(crate) mod paging;
 pub(crate) mod schedule;

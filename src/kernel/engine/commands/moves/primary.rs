@@ -36,6 +36,7 @@ use crate::plan::router_check::is_router_check;
 use crate::run::context::RunContext;
 use crate::run::drive::drive;
 use crate::run::placement::ending::dismiss;
+use crate::run::placement::gather::gather_unit;
 use crate::run::placement::kept_target::KeptTarget;
 use crate::run::start::start_prepared;
 use crate::wording::commands::{DaemonRefusal, MoveAnswer, MoveRefusal};
@@ -311,22 +312,15 @@ pub(crate) fn way_back_of_unit<'a>(
     Ok(direction.reversed(cx.settings, cx.inputs()))
 }
 
-/// Ends the moves of the members that are still on their way to the region which an order leaves, and records that they are
-/// there. Their databases are, so the order must take them along. They would otherwise arrive at a former primary.
-pub(crate) fn gather_unit(cx: &mut RunContext<'_>, now: Now, by: &str, ordered: Direction<'_>) -> Result<(), Refusal> {
-    let inputs = cx.inputs();
-    let others = inputs.decider.units().group_of(ordered.service()).iter().filter(|other| *other != ordered.service());
-    let late: Vec<Direction<'_>> = others
-        .flat_map(|other| active_directions(cx.settings, inputs, other))
-        .filter(|own| own.pair.to == ordered.pair.from && arrived_member(inputs, now, *own).is_some())
-        .collect();
-    for own in late {
-        if let Some(run) = own.active_move(cx.journal.ledger()).map(|run| run.id.clone()) {
-            replace_run(cx, now, &run, by, &ordered.pair.to)?;
-        }
-        join_unit(&mut cx.decide_context(), now, own);
-    }
-    Ok(())
+/// Lets an order take along the members that are still on their way to the region which it leaves.
+pub(crate) fn gather_for_order(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    by: &str,
+    ordered: Direction<'_>,
+) -> Result<(), Refusal> {
+    gather_unit(cx, now, ordered, &superseded_by(by, &ordered.pair.to))
+        .map_err(|run| Refusal::new(MoveRefusal::ReplacedRunInCall { run: &run }))
 }
 
 /// Like [`replace_run`], for a move along this direction. If the run led there too, its target is not given up.
