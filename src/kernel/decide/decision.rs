@@ -14,13 +14,13 @@ use crate::decide::guards::guard::GuardContext;
 use crate::decide::guards::target::{StandbyApplication, lacks_only_application, member_loss_hold, target_guards_with};
 use crate::decide::outlook::predict_outlook;
 use crate::decide::placement::action::Action;
-use crate::decide::placement::advice::{advise, cost_of, warn_of_served_member, with_other_choices};
+use crate::decide::placement::advice::{advise, cost_of, with_other_choices};
 use crate::decide::placement::observe::alert_state::is_adoptable;
 use crate::decide::placement::observe::fault::{lossless_plan, unproven_benefit};
 use crate::decide::placement::observe::other_rejoin::awaits_rejoin_by_other;
 use crate::decide::placement::observe::servers::{awaits_any_result, has_source_just_returned};
 use crate::decide::placement::observe::{Assessment, assess};
-use crate::decide::placement::service_state::{ACTIVE, Database, OutageStage, Replication, Router, Writes};
+use crate::decide::placement::service_state::{ACTIVE, Database, OutageStage, RegionId, Replication, Router, Writes};
 use crate::decide::placement::work::has_cheaper_remedy;
 use crate::decide::policy::{effective_mode, plan_duration};
 use crate::decide::regions::source::check_overwrite;
@@ -35,7 +35,7 @@ use crate::model::{
 };
 use crate::notify::context::Emitter;
 use crate::notify::notices::failed_region;
-use crate::wording::advice::{Advice, NextStep, Suggestion};
+use crate::wording::advice::{Advice, Cost, NextStep, Suggestion};
 use crate::wording::{Headline, OutageFact};
 
 /// The key of the page that suggests a reprotect as the way out of an outage.
@@ -159,8 +159,8 @@ fn remedy(cx: GuardContext<'_>, id: &IncidentId, reason: &Hold) -> Option<Vec<Su
         }
         Hold::LagUnknown { .. } | Hold::LagAboveRpo { .. } => {
             let rejoin = suggest_rejoin(inputs, now, &scenario.service);
-            let direction = Direction::named(inputs.settings, inputs, &scenario.name);
-            let warning = direction.and_then(|direction| warn_of_served_member(inputs, now, direction));
+            let warning = Direction::named(inputs.settings, inputs, &scenario.name)
+                .map_or_else(Vec::new, |direction| mind_served_member(inputs, now, direction));
             Some(rejoin.into_iter().chain(warning).chain([lasting_remedy(cx, id, reason)?]).collect())
         }
         Hold::AlreadyRun { .. } if needs_rejoin(inputs, now, scenario, reason) => {
@@ -237,25 +237,49 @@ fn suggest_rejoin(inputs: Inputs<'_>, now: Now, service: &ServiceName) -> Option
     let assessment = assess(inputs.settings, inputs, now, service)?;
     let mut regions: Vec<_> = assessment.member.others().collect();
     regions.sort_by_key(|id| assessment.direction(*id).rejoin_order(inputs, &assessment.directions));
-    regions.into_iter().find_map(|id| {
-        let (direction, region) = (assessment.direction(id), assessment.member[id]);
-        let plan = inputs.settings.plan(direction.pair.reprotect.as_ref()?)?;
-        let is_possible = matches!(region.database, Database::Fenced | Database::Writable | Database::Standby)
-            && region.replication == Replication::None
-            && (region.extra <= Writes::WithinRpo || assessment.member.is_proven_test(id))
-            && time_for_rejoin(inputs, now, direction).is_some()
-            && check_overwrite(inputs, now, direction, false).is_ok();
-        if !is_possible {
-            return None;
-        }
-        Some(Suggestion::ReprotectFirst {
-            service: service.clone(),
-            active: direction.pair.from.clone(),
-            standby: direction.pair.to.clone(),
-            takes: plan_duration(inputs.ledger, plan),
-            cost: (region.extra != Writes::None).then(|| cost_of(inputs, now, &assessment, ACTIVE)),
-        })
+    regions.retain(|id| time_for_rejoin(inputs, now, assessment.direction(*id)).is_some());
+    regions.into_iter().find_map(|id| rejoin_of(inputs, now, &assessment, id, None))
+}
+
+/// Returns the reprotect of a region, if it is possible. `usual_cost` is shown if that has no writes of its own.
+fn rejoin_of(
+    inputs: Inputs<'_>,
+    now: Now,
+    assessment: &Assessment<'_>,
+    id: RegionId,
+    usual_cost: Option<Cost>,
+) -> Option<Suggestion> {
+    let (direction, region) = (assessment.direction(id), assessment.member[id]);
+    let plan = inputs.settings.plan(direction.pair.reprotect.as_ref()?)?;
+    let is_possible = matches!(region.database, Database::Fenced | Database::Writable | Database::Standby)
+        && region.replication == Replication::None
+        && (region.extra <= Writes::WithinRpo || assessment.member.is_proven_test(id))
+        && check_overwrite(inputs, now, direction, false).is_ok();
+    is_possible.then(|| Suggestion::ReprotectFirst {
+        service: assessment.service().clone(),
+        active: direction.pair.from.clone(),
+        standby: direction.pair.to.clone(),
+        takes: plan_duration(inputs.ledger, plan),
+        cost: (region.extra != Writes::None).then(|| cost_of(inputs, now, assessment, ACTIVE)).or(usual_cost),
     })
+}
+
+/// Returns what comes before a command that accepts the loss of a failover, if a member that works would bear it: a warning,
+/// and the reprotect that spares it.
+fn mind_served_member(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Vec<Suggestion> {
+    let own = assess(inputs.settings, inputs, now, direction.service());
+    let Some(served) = own.as_ref().and_then(|own| own.served_member_at_loss(own.target_of(direction)?)) else {
+        return Vec::new();
+    };
+    let rejoin = assess(inputs.settings, inputs, now, served).and_then(|other| {
+        let id = other.member.others().find(|id| *other.name(*id) == direction.pair.to)?;
+        // The reprotect of a shared database is this service's own. A database of this service may be lost, so the move
+        // after that of another can still cost writes.
+        let is_shared = inputs.decider.units().covers(direction.service(), served);
+        rejoin_of(inputs, now, &other, id, Some(Cost::Nothing)).filter(|_| !is_shared && other.member.run.is_none())
+    });
+    let warning = Suggestion::MindServedMember { service: direction.service().clone(), served: served.clone() };
+    [warning].into_iter().chain(rejoin).collect()
 }
 
 /// True if an approval would start the run, because nothing but restraints hold it.

@@ -96,13 +96,6 @@ pub(crate) fn with_other_choices(
     Advice(comparison(inputs, now, &assessment).into_iter().chain(suggestions).collect())
 }
 
-/// Returns the sentence that comes before a command which accepts the loss of a failover, if a member that works would bear it.
-pub(crate) fn warn_of_served_member(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<Suggestion> {
-    let assessment = assess(inputs.settings, inputs, now, direction.service())?;
-    let served = assessment.served_member_at_loss(assessment.target_of(direction)?)?.clone();
-    Some(Suggestion::MindServedMember { service: direction.service().clone(), served })
-}
-
 /// Returns the choices other than the failover in this direction, for which approval is requested.
 pub(crate) fn other_choices(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Vec<Offer> {
     let Some(assessment) = assess(inputs.settings, inputs, now, direction.service()) else { return Vec::new() };

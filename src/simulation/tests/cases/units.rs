@@ -41,7 +41,7 @@ fn loss_of_another_member_is_named_and_the_offered_command_accepts_it() {
             "{}",
             case.trace()
         );
-        case.obey_page();
+        case.follow_advice("To accept losing");
         case.expect(40, |case| case.serves(SHOP, B) && case.serves(STORE, B));
     }
 }

@@ -203,8 +203,9 @@ impl Meter<'_> {
             let since = target.log_history.first_observed().max(sent_there)?;
             let (observations, span) = target.log_history.writes_since(since);
             // The clients may have come while the daemon saw neither the name nor the server.
-            let unwatched = sent_there.max(target.replica_at).map_or(Duration::ZERO, |earliest| since.since(earliest));
-            (observations >= STEADY_WRITES).then_some(Amount::UpTo(span + unwatched))
+            let earliest = sent_there.max(target.replica_at);
+            (observations >= STEADY_WRITES)
+                .then(|| earliest.map_or(Amount::Unknown, |at| Amount::UpTo(span + since.since(at))))
         };
         self.observed.targets().filter_map(written).max().unwrap_or(Amount::None)
     }
