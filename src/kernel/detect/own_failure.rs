@@ -29,14 +29,18 @@ fn is_isolated(monitor: &Monitor, target: &Detector, failed_by: MonoTime, now: M
         && monitor.anchors().any(|anchor| fail_alike(target, anchor))
 }
 
-/// Two regions are seldom lost in the same moment. It is far likelier that our route to both is.
+/// Two regions are seldom lost in the same moment. It is far likelier that our route to both is. A standby
+/// beside its primary is lost with it in any regional outage.
 fn have_standbys_vanished(monitor: &Monitor, primary: usize, failed_by: MonoTime) -> bool {
     let target = monitor.detector_at(primary);
     let Some(last_up) = target.last_up else { return false };
     let standbys =
         || monitor.standbys_by_primary.get(&primary).into_iter().flatten().map(|own| monitor.detector_at(*own));
     let has_failed_with_it = |standby: &Detector| {
-        standby.last_up >= Some(last_up.minus(standby.settings.interval.get())) && fail_alike(target, standby)
+        let regions = standby.settings.region.as_ref().zip(target.settings.region.as_ref());
+        regions.is_some_and(|(own, other)| own != other)
+            && standby.last_up >= Some(last_up.minus(standby.settings.interval.get()))
+            && fail_alike(target, standby)
     };
     standbys().all(|standby| !standby.is_responding() && standby.last_up < Some(failed_by))
         && standbys().any(has_failed_with_it)

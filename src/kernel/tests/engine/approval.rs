@@ -202,10 +202,8 @@ fn approval_expires() {
         s.scenarios[0].rto = HumanDuration::secs(3600);
     }));
     harness.start_outage();
-    // If both failed at once, the loss would be unknown.
-    harness.run_for(3);
     harness.set_observation("standby", failing_probe());
-    harness.run_for(17);
+    harness.run_for(20);
     harness.command(approve(&harness)).unwrap();
     harness.run_for(601);
     harness.set_observation("standby", disconnected_standby());
@@ -254,10 +252,8 @@ fn clock_jump_changes_neither_deadline_nor_approval_age() {
         s.scenarios[0].rto = HumanDuration::secs(3600);
     }));
     harness.start_outage();
-    // If both failed at once, the loss would be unknown.
-    harness.run_for(3);
     harness.set_observation("standby", failing_probe());
-    harness.run_for(17);
+    harness.run_for(20);
     harness.command(approve(&harness)).unwrap();
     harness.clock_offset_ms -= 7_200_000;
     harness.run_for(601);

@@ -270,7 +270,11 @@ fn gap_counts_as_loss_only_if_the_primary_may_have_gone_on() {
 
 #[test]
 fn primary_that_alone_has_refused_connections_stays_stopped_when_it_vanishes() {
-    let mut harness = Harness::settled(settings());
+    let mut harness = Harness::settled(settings_with(|settings| {
+        for probe in &mut settings.probes {
+            probe.region = Some(if probe.name.as_str() == "standby" { "west" } else { "east" }.into());
+        }
+    }));
     feed_facts(&mut harness, 1..10, primary_facts, standby_facts);
     let silence = || ProbeObservation::down(CauseKind::Timeout, "no answer");
     harness.start_outage();
