@@ -34,6 +34,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The socket allows one user 24 connections.
 const MAX_IN_FLIGHT: usize = 16;
 
+/// The number of polls in which the daemon gets to start a wave, once the one before it is seen to be done.
+const POLLS_FOR_START: u32 = 5;
+
 /// More runs than a daemon starts in a second.
 const RUNS_IN_A_SECOND: usize = 1_000;
 
@@ -218,7 +221,7 @@ async fn move_in_waves(
         if waves.len() > 1 && !context.json {
             eprintln!("wave {} of {}:", index + 1, waves.len());
         }
-        let are_all_started = !is_under_way || add_started_runs(context, &mut wave, order.since).await?;
+        let are_all_started = !is_under_way || await_started_runs(context, &mut wave, order.since).await?;
         let count = wave.len();
         let runs = print_replies(context, wave)?;
         if !are_all_started {
@@ -236,6 +239,17 @@ async fn move_in_waves(
         }
     }
     Ok(())
+}
+
+/// Like [`add_started_runs`], with some patience. The end of one wave may show before the start of the next.
+async fn await_started_runs(context: &Context, replies: &mut [Reply<'_>], since: Epoch) -> Result<bool, Failure> {
+    for _ in 1..POLLS_FOR_START {
+        if add_started_runs(context, replies, since).await? {
+            return Ok(true);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    add_started_runs(context, replies, since).await
 }
 
 /// Adds to each reply the run that the daemon has started for it. Returns false if one has none.
