@@ -160,7 +160,7 @@ fn remedy(cx: GuardContext<'_>, id: &IncidentId, reason: &Hold) -> Option<Vec<Su
         Hold::LagUnknown { .. } | Hold::LagAboveRpo { .. } => {
             let rejoin = suggest_rejoin(inputs, now, &scenario.service);
             let warning = Direction::named(inputs.settings, inputs, &scenario.name)
-                .map_or_else(Vec::new, |direction| mind_served_member(inputs, now, direction));
+                .map_or_else(Vec::new, |direction| advice_for_served_member(inputs, now, direction));
             Some(rejoin.into_iter().chain(warning).chain([lasting_remedy(cx, id, reason)?]).collect())
         }
         Hold::AlreadyRun { .. } if needs_rejoin(inputs, now, scenario, reason) => {
@@ -266,19 +266,19 @@ fn rejoin_of(
 
 /// Returns what comes before a command that accepts the loss of a failover, if a member that works would bear it: a warning,
 /// and the reprotect that spares it.
-fn mind_served_member(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Vec<Suggestion> {
+fn advice_for_served_member(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Vec<Suggestion> {
     let own = assess(inputs.settings, inputs, now, direction.service());
     let Some(served) = own.as_ref().and_then(|own| own.served_member_at_loss(own.target_of(direction)?)) else {
         return Vec::new();
     };
     let rejoin = assess(inputs.settings, inputs, now, served).and_then(|other| {
         let id = other.member.others().find(|id| *other.name(*id) == direction.pair.to)?;
-        // The reprotect of a shared database is this service's own. A database of this service may be lost, so the move
-        // after that of another can still cost writes.
+        // If this service uses the same databases, its own reprotect is offered already. The page does not say "to lose
+        // nothing", because the move may still cost this service writes.
         let is_shared = inputs.decider.units().covers(direction.service(), served);
         rejoin_of(inputs, now, &other, id, Some(Cost::Nothing)).filter(|_| !is_shared && other.member.run.is_none())
     });
-    let warning = Suggestion::MindServedMember { service: direction.service().clone(), served: served.clone() };
+    let warning = Suggestion::ServedMemberLosesWrites { service: direction.service().clone(), served: served.clone() };
     [warning].into_iter().chain(rejoin).collect()
 }
 

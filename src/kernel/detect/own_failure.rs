@@ -26,7 +26,7 @@ fn is_isolated(monitor: &Monitor, target: &Detector, failed_by: MonoTime, now: M
     let answered = monitor.anchors().filter(|anchor| anchor.last_up >= Some(failed_by)).count();
     monitor.are_anchors_lost()
         && answered < monitor.settings.anchors_at_least as usize
-        && monitor.anchors().any(|anchor| fail_alike(target, anchor))
+        && monitor.anchors().any(|anchor| may_have_common_cause(target, anchor))
 }
 
 /// Two regions are seldom lost in the same moment. It is far likelier that our route to both is. A standby
@@ -40,13 +40,13 @@ fn have_standbys_vanished(monitor: &Monitor, primary: usize, failed_by: MonoTime
         let regions = standby.settings.region.as_ref().zip(target.settings.region.as_ref());
         regions.is_some_and(|(own, other)| own != other)
             && standby.last_up >= Some(last_up.minus(standby.settings.interval.get()))
-            && fail_alike(target, standby)
+            && may_have_common_cause(target, standby)
     };
     standbys().all(|standby| !standby.is_responding() && standby.last_up < Some(failed_by))
         && standbys().any(has_failed_with_it)
 }
 
 /// A refusal comes from the target's machine, unless others are refused too, as by our own firewall.
-fn fail_alike(target: &Detector, other: &Detector) -> bool {
+fn may_have_common_cause(target: &Detector, other: &Detector) -> bool {
     target.refusing_since().is_none() || (other.was_refused() && target.latest_cause() == other.latest_cause())
 }

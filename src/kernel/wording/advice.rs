@@ -76,7 +76,7 @@ pub(crate) enum Suggestion {
         service: ServiceName,
     },
     /// The move would give up the writes of `served`, which moves with the service and works where it is.
-    MindServedMember {
+    ServedMemberLosesWrites {
         service: ServiceName,
         served: ServiceName,
     },
@@ -124,7 +124,7 @@ impl fmt::Display for Suggestion {
                     "Every choice loses more than the RPO, so a person must compare: `failoverd explain {service}`"
                 )
             }
-            Self::MindServedMember { service, served } => write!(
+            Self::ServedMemberLosesWrites { service, served } => write!(
                 f,
                 "{served} still works, and would move too and lose its writes, so look first: `failoverd explain {service}`"
             ),

@@ -43,7 +43,7 @@ fn every_advice() {
         Suggestion::EndReadOnly,
         Suggestion::LookFirst { service: "shop".into() },
         Suggestion::Compare { service: "shop".into() },
-        Suggestion::MindServedMember { service: "billing".into(), served: "shop".into() },
+        Suggestion::ServedMemberLosesWrites { service: "billing".into(), served: "shop".into() },
         Suggestion::Explain { label: "shop".into() },
     ];
     let goals = [Goal::Stay, Goal::Move, Goal::MoveAndOverwriteRecord];
