@@ -251,6 +251,8 @@ struct Tracker {
     previous: Option<(Instant, MysqlState)>,
     /// The identity of the server's last source.
     last_source: Option<String>,
+    /// The start of the attempt after which the replica last received a transaction, while its stream lasts.
+    received_after: Option<Instant>,
     /// The last time at which no commit waited, or a replica had just acknowledged one.
     acknowledged_at: Option<Instant>,
     replay: ReplayMeter,
@@ -318,10 +320,12 @@ impl Tracker {
             let acknowledges = state.status.is_on("rpl_semi_sync_replica_status");
             facts.follower = Some(follower(state.variables.text("server_id"), acknowledges));
         }
-        facts.last_message = self.previous.as_ref().and_then(|(at, previous)| {
+        let received_after = self.previous.as_ref().and_then(|(at, previous)| {
             let has_received = previous.channel()?.retrieved != channel.retrieved && !channel.retrieved.is_empty();
-            has_received.then(|| at.elapsed())
+            has_received.then_some(*at)
         });
+        self.received_after = received_after.or(self.received_after).filter(|_| channel.is_streaming());
+        facts.last_message = self.received_after.map(|at| at.elapsed());
     }
 
     /// Semi-synchronous replication turns asynchronous when a commit has waited for its timeout. It counts only if that
@@ -394,6 +398,22 @@ mod tests {
         let promoted = mysql(None, "executed=a:1-12,b:1-500 owned=b:501#7", "read_only=OFF", "");
         let facts = tracker.record(&promoted, Instant::now(), TIMEOUT);
         assert_eq!((facts.role, facts.offset, facts.promoted_at), (Some(Role::Primary), Some(501), Some(12)));
+    }
+
+    #[test]
+    fn last_transaction_is_remembered_while_the_stream_lasts() {
+        let mut tracker = Tracker::default();
+        let mut has_heard = |running: &str, retrieved: &str| {
+            let channel =
+                format!("Replica_IO_Running={running} Replica_SQL_Running=Yes Retrieved_Gtid_Set={retrieved}");
+            let state = mysql(Some(&channel), "executed=a:1-8", "read_only=ON", "");
+            tracker.record(&state, Instant::now(), TIMEOUT).last_message.is_some()
+        };
+        assert!(!has_heard("Yes", "a:8"), "its age is unknown");
+        assert!(has_heard("Yes", "a:8-9"));
+        assert!(has_heard("Yes", "a:8-9"), "a primary need not write between any two attempts");
+        assert!(!has_heard("Connecting", "a:8-9"));
+        assert!(!has_heard("Yes", "a:8-9"));
     }
 
     #[test]
