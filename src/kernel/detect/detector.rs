@@ -102,6 +102,9 @@ pub(crate) struct Detector {
     /// The last of them that the network of this daemon may explain, if it may explain all before it too.
     #[serde(skip_serializing_if = "Option::is_none")]
     isolated_until: Option<MonoTime>,
+    /// The last attempt at which the target itself said that it cannot serve.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) not_serving_at: Option<MonoTime>,
     /// The number of further attempts without an answer after which a failing target no longer counts as answering.
     #[serde(skip_serializing_if = "Option::is_none")]
     answering_for: Option<NonZeroU32>,
@@ -199,6 +202,7 @@ impl Detector {
             failed_after: None,
             refusing_since: None,
             isolated_until: None,
+            not_serving_at: None,
             answering_for: None,
             seen: MonoTime::ZERO,
             latest: None,
@@ -271,6 +275,9 @@ impl Detector {
         self.latest = Some(LatestObservation { started, cause });
         if health == Health::Down && self.was_refused() {
             self.refusing_since.get_or_insert(started);
+        }
+        if self.latest_cause() == Some(CauseKind::NotServing) {
+            self.not_serving_at = Some(started);
         }
         self.answering_for = match health {
             Health::Up if self.health != Some(Health::Down) => None,

@@ -198,10 +198,12 @@ impl World<'_> {
             && source.log.count() >= own.log.count();
         let is_streaming = receives || has_diverged;
         let time = if receives { source.log.duration().saturating_sub(own.log.duration()) } else { Duration::ZERO };
+        let can_tell_missing = !matches!(own.software, Software::Mysql | Software::Redis | Software::Sentinel);
         let mut facts = ProbeFacts {
             role: Some(Role::Replica),
             streaming: Some(is_streaming),
             lag: is_streaming.then_some(Lag { time, bytes: None }),
+            missing: (is_streaming && can_tell_missing).then_some(Lag { time, bytes: None }),
             last_message: is_streaming.then_some(Duration::ZERO),
             follower: Some(follower(server)),
             read_only: (own.access == Access::Writable).then_some(false),

@@ -230,8 +230,9 @@ impl Monitor {
     /// True if the predicted loss grows with the clock, because a primary may still take writes.
     pub(crate) fn is_loss_growing(&self, scenario: &ScenarioSettings, now: MonoTime) -> bool {
         scenario.replication.iter().any(|pair| {
-            self.last_writes(scenario, pair, now).ended_at.is_none()
-                && !self.primary_of(scenario, pair).is_some_and(Detector::is_fenced)
+            let may_write =
+                self.last_writes(scenario, pair, now).ended_at.is_none() || unseen::is_loss_growing(self, pair, now);
+            may_write && !self.primary_of(scenario, pair).is_some_and(Detector::is_fenced)
         })
     }
 

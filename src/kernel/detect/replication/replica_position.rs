@@ -1,5 +1,7 @@
 //! Tracks how much of its primary's log a replica has.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use crate::model::{MonoTime, ProbeFacts};
@@ -22,11 +24,22 @@ pub(crate) struct ReplicaPosition {
     /// The observation after that one, by which it had all of `offset`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) advanced_by: Option<MonoTime>,
+    /// The last time that a stream brought it more of the log.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) last_delivery: Option<Delivery>,
     /// Bytes at the end of `offset` that were neither replayed nor received over a working stream.
     #[serde(default)]
     unproven: u64,
     #[serde(default)]
     is_streaming: bool,
+}
+
+/// An observation at which a replica had received more from its source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Delivery {
+    pub(crate) at: MonoTime,
+    /// The writes that it had yet to receive, if it can tell. MySQL, MariaDB and Redis cannot.
+    pub(crate) missing: Option<Duration>,
 }
 
 impl ReplicaPosition {
@@ -50,8 +63,18 @@ impl ReplicaPosition {
             Some(previous) => (previous.advanced_after, previous.advanced_by),
             None => (None, None),
         };
+        let last_delivery = previous.as_ref().and_then(|previous| {
+            let missing = match (previous.offset < offset, is_streaming) {
+                (true, true) => facts.missing.map(|lag| lag.time),
+                // The stream has ended since, and with it the replica's report.
+                (true, false) if previous.is_streaming => previous.last_delivery.and_then(|last| last.missing),
+                _ => return previous.last_delivery,
+            };
+            Some(Delivery { at, missing })
+        });
         Self {
             at,
+            last_delivery,
             offset,
             advanced_after,
             advanced_by,

@@ -9,7 +9,12 @@ use std::time::Duration;
 use crate::detect::detector::Detector;
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::lineage::check_lineage;
+use crate::detect::replication::replica_position::Delivery;
 use crate::model::{Health, MonoTime, ReplicationPair};
+
+/// The time without a delivery after which a stream counts as ended. A replica takes a minute to notice that itself, and
+/// an idle Redis sends a ping every 10 s.
+const MAX_SILENCE: Duration = Duration::from_secs(15);
 
 /// Returns how much log the pair's standby has beyond the last known position of a primary that is down.
 pub(crate) fn received(monitor: &Monitor, pair: &ReplicationPair, now: MonoTime) -> Option<u64> {
@@ -33,18 +38,28 @@ pub(super) fn standbys_ahead<'a>(
 /// Returns for how long the primary may have written without the pair's standby, as far as the standbys show that it went
 /// on. That standby had all writes until `complete_until` when the primary was last seen.
 pub(super) fn loss(monitor: &Monitor, pair: &ReplicationPair, complete_until: MonoTime, now: MonoTime) -> Duration {
-    time_fed_without(monitor, pair, complete_until, now).max(last_reported_lag(monitor, pair, now).unwrap_or_default())
+    let behind = late_delivery(monitor, pair, now).map(|last| {
+        // A stream may fall behind at any time, so without the standby's own report it may lack everything since.
+        let unwatched = last.at.since(complete_until);
+        last.missing.map_or(unwatched, |missing| missing.min(unwatched))
+    });
+    time_fed_without(monitor, pair, complete_until, now).max(behind.unwrap_or_default())
 }
 
-/// Returns the lag that the standby reported when it last received something, if the primary was out of reach by then.
-fn last_reported_lag(monitor: &Monitor, pair: &ReplicationPair, now: MonoTime) -> Option<Duration> {
+/// True if that loss grows, because the standby still streams and cannot tell how far it is behind.
+pub(super) fn is_loss_growing(monitor: &Monitor, pair: &ReplicationPair, now: MonoTime) -> bool {
+    late_delivery(monitor, pair, now).is_some_and(|last| last.missing.is_none() && now.since(last.at) <= MAX_SILENCE)
+}
+
+/// Returns the last time that the standby was seen to receive something, if the primary was out of reach by then.
+fn late_delivery(monitor: &Monitor, pair: &ReplicationPair, now: MonoTime) -> Option<Delivery> {
     let (primary, standby) = (monitor.detector_at(down_primary(monitor, pair, now)?), monitor.detector(&pair.standby)?);
-    // A later report includes the silence since the primary's end.
-    let fed_at = standby.received.as_ref()?.advanced_by.filter(|_| !has_advanced_unwatched(standby))?;
-    let (last_seen, _) = primary.log_history.newest()?;
-    let (_, lag) = standby.lag_at(fed_at).filter(|(at, _)| *at > last_seen + primary.settings.max_age.get())?;
-    // Until it has passed that position, the positions say more. Its report may include what it only has to replay.
-    (beyond(primary, standby)? > 0).then_some(lag.time)
+    check_lineage(primary, standby).ok()?;
+    let (last_position, _) = primary.log_history.newest()?;
+    // A Redis master that refuses all writes goes on sending pings, which its replicas count like writes.
+    let last_seen = primary.not_serving_at.map_or(last_position, |at| at.max(last_position));
+    let last = standby.received.as_ref()?.last_delivery.filter(|_| !has_advanced_unwatched(standby))?;
+    (last.at > last_seen + primary.settings.max_age.get()).then_some(last)
 }
 
 fn time_fed_without(monitor: &Monitor, pair: &ReplicationPair, complete_until: MonoTime, now: MonoTime) -> Duration {

@@ -286,3 +286,48 @@ fn primary_that_alone_has_refused_connections_stays_stopped_when_it_vanishes() {
     harness.run_for(30);
     assert_eq!(harness.decision(), "hold:already_run");
 }
+
+/// The primary's probe fails with this cause for 90 s, while its standby streams at the given percentage of its rate and reports
+/// `missing`. Then the primary is lost.
+fn decision_after_streaming(cause: CauseKind, percent: u64, missing: impl Fn(u64) -> Option<u64>) -> String {
+    let mut harness = Harness::settled(settings());
+    feed_facts(&mut harness, 1..10, primary_facts, standby_facts);
+    harness.set_observation("db", ProbeObservation::down(cause, "no login"));
+    let received = |second: u64| ProbeFacts { offset: Some(9_000 + second * 10 * percent), ..standby_facts(9) };
+    for second in 1..=90 {
+        let missing = missing(second).map(|seconds| Lag { time: std::time::Duration::from_secs(seconds), bytes: None });
+        harness.set_observation("standby", up_with(ProbeFacts { missing, ..received(second) }));
+        harness.run_for(1);
+    }
+    harness.set_observation("standby", up_with(ProbeFacts { streaming: Some(false), lag: None, ..received(91) }));
+    harness.start_outage();
+    harness.run_for(30);
+    harness.decision()
+}
+
+#[test]
+fn stream_from_an_unreachable_primary_is_trusted_only_if_the_standby_reports_what_it_lacks() {
+    use CauseKind::{NotServing, Timeout};
+    assert_eq!(decision_after_streaming(Timeout, 100, |_| Some(0)), "hold:already_run");
+    assert_eq!(decision_after_streaming(Timeout, 10, |second| Some(second * 9 / 10)), "hold:lag_above_rpo");
+    assert_eq!(decision_after_streaming(Timeout, 10, |_| None), "hold:lag_above_rpo", "MySQL and Redis");
+    assert_eq!(decision_after_streaming(NotServing, 1, |_| None), "hold:already_run", "only pings");
+}
+
+/// The link is so slow that the standby never reaches the primary's last known position.
+#[test]
+fn standby_that_crawls_behind_an_unreachable_primary_lacks_all_since() {
+    let mut harness = Harness::settled(settings());
+    let crawling = |second: u64| ProbeFacts {
+        offset: Some(8_000 + second),
+        missing: Some(Lag { time: std::time::Duration::from_secs(second + 1), bytes: Some(1_000) }),
+        ..standby_facts(8)
+    };
+    feed_facts(&mut harness, 1..10, primary_facts, |second| standby_facts(second - 1));
+    harness.set_observation("db", ProbeObservation::down(CauseKind::Timeout, "no answer"));
+    for second in 1..=90 {
+        harness.set_observation("standby", up_with(crawling(second)));
+        harness.run_for(1);
+    }
+    assert_eq!(decision_after_outage(harness), "hold:lag_above_rpo");
+}
