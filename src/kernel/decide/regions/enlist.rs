@@ -65,10 +65,8 @@ pub(crate) fn late_members<'a>(
 /// set right like any that are out of place.
 pub(crate) fn join_unit(cx: &mut DecideContext<'_>, now: Now, direction: Direction<'_>) {
     let (inputs, service) = (cx.inputs(), direction.service());
-    let Some(unit) = arrived_member(inputs, now, direction).filter(|_| inputs.ledger.active_run_of(service).is_none())
-    else {
-        return;
-    };
+    let unit = arrived_member(inputs, now, direction).and_then(|member| inputs.ledger.roles.get(&member));
+    let Some(unit) = unit.filter(|_| inputs.ledger.active_run_of(service).is_none()) else { return };
     let mut roles = roles_after_move(inputs, now, direction, None, &[]);
     roles.moved_by.clone_from(&unit.moved_by);
     // The other member's progress says nothing about a database that only this one uses. That has yet to be fenced.

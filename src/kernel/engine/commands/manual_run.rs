@@ -16,7 +16,7 @@ use crate::engine::commands::moves::lookup::{
     FailoverTarget, needs_recovery, refuse_last_fence, refuse_reprotect_plan, require_active, require_failover_target,
 };
 use crate::engine::commands::moves::primary::{
-    Order, check_order, gather_for_order, leading_direction, make_way, reinstate, repeat_order, way_back_of_unit,
+    Order, check_order, direction_of_unit, gather_for_order, leading_direction, make_way, reinstate, repeat_order,
 };
 use crate::engine::commands::repeated_signal::refuse_repeated_signal;
 use crate::event::permissions::Authorized;
@@ -46,17 +46,20 @@ pub(crate) fn fail_over(
     let OperatorCommand::Failover { scenario: name, allow_data_loss } = command else {
         return Err(Refusal::new(WrongHandler::Failover));
     };
-    let scenario = match require_failover_target(cx.settings, cx.inputs(), name)? {
-        FailoverTarget::Scenario(scenario) => Direction::named(cx.settings, cx.inputs(), &scenario.name)
-            .and_then(|own| leading_direction(cx.settings, cx.inputs(), own))
+    let (settings, inputs) = (cx.settings, cx.inputs());
+    let scenario = match require_failover_target(settings, inputs, name)? {
+        FailoverTarget::Scenario(scenario) => Direction::named(settings, inputs, &scenario.name)
+            .and_then(|own| {
+                leading_direction(settings, inputs, own)
+                    .or_else(|| direction_of_unit(settings, inputs, now, own.service(), &own.pair.to))
+            })
             .map_or(scenario, |lead| lead.scenario),
-        FailoverTarget::ActiveRegion(direction) if allow_data_loss.is_none() => {
-            return reinstate(cx, now, by, direction, None, command);
+        FailoverTarget::ActiveRegion(own) => {
+            match direction_of_unit(settings, inputs, now, own.service(), &own.pair.from) {
+                Some(back) if allow_data_loss.is_some() => back.scenario,
+                _ => return reinstate(cx, now, by, own, *allow_data_loss, command),
+            }
         }
-        FailoverTarget::ActiveRegion(direction) => match way_back_of_unit(cx, now, by.name(), direction)? {
-            Some(back) => back.scenario,
-            None => return reinstate(cx, now, by, direction, *allow_data_loss, command),
-        },
     };
     // A pause is the better reason.
     if is_signal(by.identity()) && cx.journal.ledger().paused.is_none() {

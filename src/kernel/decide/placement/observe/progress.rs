@@ -9,7 +9,7 @@ use crate::decide::placement::service_state::Traffic;
 use crate::decide::regions::stored::Direction;
 use crate::journal::state::run::RunLedger;
 use crate::model::response::service_roles::PendingReason;
-use crate::model::{Now, Role, ServiceName, ServiceRoles, WallTime};
+use crate::model::{Now, Role, ServiceName, WallTime};
 
 /// Returns `None` if the service of this active direction shares nothing.
 pub(crate) fn unit_key(inputs: Inputs<'_>, direction: Direction<'_>) -> Option<UnitKey> {
@@ -22,10 +22,10 @@ pub(super) fn progress(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -
     inputs.decider.decided.borrow_mut().progress(now.mono, inputs.ledger.seq, (unit, direction.pair.to.clone()))
 }
 
-/// Returns the roles of a member whose run has moved this service's databases to the direction's `to`, where they were
+/// Returns a member whose run has moved this service's databases to the direction's `to`, where they were
 /// last seen as primaries. The service has been left behind, or was added since. If it has databases of its own too, it
 /// has arrived only once its own run has promoted them.
-pub(crate) fn arrived_member<'a>(inputs: Inputs<'a>, now: Now, direction: Direction<'_>) -> Option<&'a ServiceRoles> {
+pub(crate) fn arrived_member(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<ServiceName> {
     let (units, roles, service) = (inputs.decider.units(), &inputs.ledger.roles, direction.service());
     if units.group_of(service).is_empty()
         || is_stale_primary(inputs, direction)
@@ -54,8 +54,8 @@ pub(crate) fn arrived_member<'a>(inputs: Inputs<'a>, now: Now, direction: Direct
             units.covers(other, service)
                 || (has_promoted_own() && (!units.shares_only_traffic(other, service) || has_followed_name()))
         })
-        .filter_map(|other| roles.get(other))
-        .find(|roles| roles.moved_at > moved_at)
+        .find(|other| roles.get(*other).is_some_and(|roles| roles.moved_at > moved_at))
+        .cloned()
 }
 
 /// Returns the members that a run has moved to the direction's `to`.

@@ -17,7 +17,7 @@ use crate::decide::placement::prepare::unit_return::departing_members;
 use crate::decide::placement::service_state::{
     ACTIVE, Data, Database, MoveKind, MoveProgress, MoveStage, RegionId, Traffic,
 };
-use crate::decide::regions::enlist::{enlist_again, enlist_services, join_unit, move_left_by_abort};
+use crate::decide::regions::enlist::{enlist_again, enlist_services, move_left_by_abort};
 use crate::decide::regions::stored::{Direction, active_directions, store_abandoned};
 use crate::engine::commands::access::two_person_rule::{
     EarlierApprovals, collect_approval, plan_change, with_smaller_loss,
@@ -294,22 +294,18 @@ pub(crate) fn leading_direction<'a>(
     own.moving_along(settings, inputs).into_iter().find(|other| *other.service() == lead.service)
 }
 
-/// If the unit has left the region that `first` leaves, ends the service's own run and returns the unit's way back.
-pub(crate) fn way_back_of_unit<'a>(
-    cx: &mut RunContext<'a>,
+/// If the service is late for a move of its unit, returns the direction along which a member that has arrived goes on to
+/// `region`. The unit moves from there, and an order for that member takes the late ones along once it has passed all checks.
+pub(crate) fn direction_of_unit<'a>(
+    settings: &'a Settings,
+    inputs: Inputs<'_>,
     now: Now,
-    by: &str,
-    first: Direction<'a>,
-) -> Result<Option<Direction<'a>>, Refusal> {
-    let mut directions = active_directions(cx.settings, cx.inputs(), first.service()).into_iter();
-    let Some(direction) = directions.find(|own| arrived_member(cx.inputs(), now, *own).is_some()) else {
-        return Ok(None);
-    };
-    if let Some(run) = cx.journal.ledger().active_run_of(first.service()).map(|run| run.id.clone()) {
-        replace_run(cx, now, &run, by, &first.pair.from)?;
-    }
-    join_unit(&mut cx.decide_context(), now, direction);
-    Ok(direction.reversed(cx.settings, cx.inputs()))
+    service: &ServiceName,
+    region: &RegionName,
+) -> Option<Direction<'a>> {
+    let arrived =
+        active_directions(settings, inputs, service).into_iter().find_map(|own| arrived_member(inputs, now, own))?;
+    active_directions(settings, inputs, &arrived).into_iter().find(|next| next.pair.to == *region)
 }
 
 /// Lets an order take along the members that are still on their way to the region which it leaves.
