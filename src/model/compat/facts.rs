@@ -252,6 +252,7 @@ impl From<Facts> for ProbeFacts {
             last_message: view.last_message,
             missing: view.missing,
             to_replay: view.to_replay,
+            message_delay: None,
             replay_time: None,
             instance: None,
             announcement: None,

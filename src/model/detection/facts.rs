@@ -58,6 +58,9 @@ pub struct ProbeFacts {
     /// Replica only: the data that it has not received from its source and would lose. The rest of `lag` is received
     /// but not yet replayed, which delays a promotion but loses nothing. `None` if the two cannot be distinguished.
     pub missing: Option<Lag>,
+    /// Streaming replica only: the time for which the last message of its primary was held up on the way, if it was.
+    /// `missing` is as of when that message was sent.
+    pub message_delay: Option<Duration>,
     /// Replica only: the data received but not yet replayed, deliberately or not. A promotion must replay it first.
     pub to_replay: Option<Lag>,
     /// Replica only: the time that this replay would take at its measured rate, if that is more than a few seconds.

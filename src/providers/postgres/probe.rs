@@ -7,6 +7,7 @@ mod marks;
 mod queries;
 mod replication;
 mod stuck_replay;
+mod transit;
 
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};

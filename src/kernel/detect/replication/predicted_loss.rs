@@ -115,7 +115,10 @@ impl Monitor {
         let ran_ahead = standby.received.as_ref().is_some_and(|received| {
             primary.log_history.acknowledged_beyond(received.offset, received.at.minus(primary.settings.timeout.get()))
         });
-        same_cluster(primary, standby) && primary.waited_for(standby, from) && !ran_ahead
+        same_cluster(primary, standby)
+            && primary.waited_for(standby, from)
+            && !ran_ahead
+            && !unseen::may_have_fallen_behind(self, pair, now)
     }
 
     /// Returns the standby's lag and the time at which it was measured. Writes acknowledged since then would also be

@@ -34,10 +34,11 @@ pub(crate) struct ReplicaPosition {
     is_streaming: bool,
 }
 
-/// An observation at which a replica had received more from its source.
+/// Two consecutive observations between which a replica has received more from its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Delivery {
-    pub(crate) at: MonoTime,
+    pub(crate) after: MonoTime,
+    pub(crate) by: MonoTime,
     /// The writes that it had yet to receive, if it can tell. MySQL, MariaDB and Redis cannot.
     pub(crate) missing: Option<Duration>,
 }
@@ -65,12 +66,12 @@ impl ReplicaPosition {
         };
         let last_delivery = previous.as_ref().and_then(|previous| {
             let missing = match (previous.offset < offset, is_streaming) {
-                (true, true) => facts.missing.map(|lag| lag.time),
+                (true, true) => facts.missing.map(|lag| lag.time.max(facts.message_delay.unwrap_or_default())),
                 // The stream has ended since, and with it the replica's report.
                 (true, false) if previous.is_streaming => previous.last_delivery.and_then(|last| last.missing),
                 _ => return previous.last_delivery,
             };
-            Some(Delivery { at, missing })
+            Some(Delivery { after: previous.at, by: at, missing })
         });
         Self {
             at,

@@ -38,47 +38,50 @@ pub(super) fn standbys_ahead<'a>(
 /// Returns for how long the primary may have written without the pair's standby, as far as the standbys show that it went
 /// on. That standby had all writes until `complete_until` when the primary was last seen.
 pub(super) fn loss(monitor: &Monitor, pair: &ReplicationPair, complete_until: MonoTime, now: MonoTime) -> Duration {
-    let behind = late_delivery(monitor, pair, now).map(|last| {
+    let advanced_after = |standby: &Detector| standby.received.as_ref()?.advanced_after;
+    let advanced_by = |standby: &Detector| {
+        let next_attempt = advanced_after(standby)? + standby.settings.interval.get();
+        Some(standby.received.as_ref()?.advanced_by.unwrap_or(next_attempt))
+    };
+    let late = late_delivery(monitor, pair, now);
+    let fed_to_own = late.map(|last| last.by).or_else(|| fed_unwatched_until(monitor, pair, now));
+    let Some(fed_until) = standbys_ahead(monitor, pair, now).filter_map(advanced_by).chain(fed_to_own).max() else {
+        return Duration::ZERO;
+    };
+    let kept_up_until = match late {
         // A stream may fall behind at any time, so without the standby's own report it may lack everything since.
-        let unwatched = last.at.since(complete_until);
-        last.missing.map_or(unwatched, |missing| missing.min(unwatched))
-    });
-    time_fed_without(monitor, pair, complete_until, now).max(behind.unwrap_or_default())
+        Some(last) => last.missing.map(|missing| last.after.minus(missing)),
+        None if received(monitor, pair, now) > Some(0) => monitor.detector(&pair.standby).and_then(advanced_after),
+        None => None,
+    };
+    fed_until.since(kept_up_until.map_or(complete_until, |at| at.max(complete_until)))
 }
 
 /// True if that loss grows, because the standby still streams and cannot tell how far it is behind.
 pub(super) fn is_loss_growing(monitor: &Monitor, pair: &ReplicationPair, now: MonoTime) -> bool {
-    late_delivery(monitor, pair, now).is_some_and(|last| last.missing.is_none() && now.since(last.at) <= MAX_SILENCE)
+    late_delivery(monitor, pair, now).is_some_and(|last| last.missing.is_none() && now.since(last.by) <= MAX_SILENCE)
 }
 
-/// Returns the last time that the standby was seen to receive something, if the primary was out of reach by then.
+/// True if the primary has gone on out of reach, and nothing shows that the standby has kept up. Its commits may have stopped
+/// waiting for that standby since, as those of MySQL do after a timeout.
+pub(super) fn may_have_fallen_behind(monitor: &Monitor, pair: &ReplicationPair, now: MonoTime) -> bool {
+    let is_unwatched = monitor.detector(&pair.standby).is_some_and(has_advanced_unwatched);
+    match late_delivery(monitor, pair, now) {
+        Some(last) => is_unwatched || last.missing != Some(Duration::ZERO),
+        None => fed_unwatched_until(monitor, pair, now).is_some(),
+    }
+}
+
+/// Returns the last time that the standby has received something, if the primary was out of reach by then.
 fn late_delivery(monitor: &Monitor, pair: &ReplicationPair, now: MonoTime) -> Option<Delivery> {
     let (primary, standby) = (monitor.detector_at(down_primary(monitor, pair, now)?), monitor.detector(&pair.standby)?);
     check_lineage(primary, standby).ok()?;
     let (last_position, _) = primary.log_history.newest()?;
     // A Redis master that refuses all writes goes on sending pings, which its replicas count like writes.
     let last_seen = primary.not_serving_at.map_or(last_position, |at| at.max(last_position));
-    let last = standby.received.as_ref()?.last_delivery.filter(|_| !has_advanced_unwatched(standby))?;
-    (last.at > last_seen + primary.settings.max_age.get()).then_some(last)
-}
-
-fn time_fed_without(monitor: &Monitor, pair: &ReplicationPair, complete_until: MonoTime, now: MonoTime) -> Duration {
-    let advanced_after = |standby: &Detector| standby.received.as_ref()?.advanced_after;
-    let advanced_by = |standby: &Detector| {
-        let next_attempt = advanced_after(standby)? + standby.settings.interval.get();
-        Some(standby.received.as_ref()?.advanced_by.unwrap_or(next_attempt))
-    };
-    let fed_to_others = standbys_ahead(monitor, pair, now).filter_map(advanced_by);
-    let Some(fed_until) = fed_to_others.chain(fed_unwatched_until(monitor, pair, now)).max() else {
-        return Duration::ZERO;
-    };
-    let mut missing_since = complete_until;
-    if received(monitor, pair, now) > Some(0)
-        && let Some(own) = monitor.detector(&pair.standby).and_then(advanced_after)
-    {
-        missing_since = missing_since.max(own);
-    }
-    fed_until.since(missing_since)
+    // A primary that dies during the next attempt may send until that times out.
+    let lost_by = last_seen + primary.settings.interval.get() + primary.settings.timeout.get();
+    standby.received.as_ref()?.last_delivery.filter(|last| last.after > lost_by)
 }
 
 /// Returns the latest end of the primary's writes, if it has gone on feeding the pair's standby while the daemon reached neither,

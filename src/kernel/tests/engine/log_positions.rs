@@ -287,31 +287,46 @@ fn primary_that_alone_has_refused_connections_stays_stopped_when_it_vanishes() {
     assert_eq!(harness.decision(), "hold:already_run");
 }
 
-/// The primary's probe fails with this cause for 90 s, while its standby streams at the given percentage of its rate and reports
-/// `missing`. Then the primary is lost.
-fn decision_after_streaming(cause: CauseKind, percent: u64, missing: impl Fn(u64) -> Option<u64>) -> String {
+/// The primary's probe fails with this cause for 90 s, while its standby streams and adds `report` to its facts. Then the
+/// primary is lost.
+fn decision_after_streaming(cause: CauseKind, is_synchronous: bool, report: impl Fn(u64, &mut ProbeFacts)) -> String {
     let mut harness = Harness::settled(settings());
-    feed_facts(&mut harness, 1..10, primary_facts, standby_facts);
+    let waits_for: Vec<_> = standby_facts(0).follower.into_iter().filter(|_| is_synchronous).collect();
+    let primary = |second| ProbeFacts {
+        synchronous: Some(is_synchronous),
+        waits_for: waits_for.clone(),
+        ..primary_facts(second)
+    };
+    feed_facts(&mut harness, 1..10, primary, standby_facts);
     harness.set_observation("db", ProbeObservation::down(cause, "no login"));
-    let received = |second: u64| ProbeFacts { offset: Some(9_000 + second * 10 * percent), ..standby_facts(9) };
     for second in 1..=90 {
-        let missing = missing(second).map(|seconds| Lag { time: std::time::Duration::from_secs(seconds), bytes: None });
-        harness.set_observation("standby", up_with(ProbeFacts { missing, ..received(second) }));
+        let mut facts = standby_facts(9 + second);
+        report(second, &mut facts);
+        harness.set_observation("standby", up_with(facts));
         harness.run_for(1);
     }
-    harness.set_observation("standby", up_with(ProbeFacts { streaming: Some(false), lag: None, ..received(91) }));
+    harness.set_observation("standby", up_with(ProbeFacts { streaming: Some(false), lag: None, ..standby_facts(100) }));
     harness.start_outage();
     harness.run_for(30);
     harness.decision()
 }
 
 #[test]
-fn stream_from_an_unreachable_primary_is_trusted_only_if_the_standby_reports_what_it_lacks() {
+fn stream_from_an_unreachable_primary_is_trusted_only_if_the_standby_reports_that_it_keeps_up() {
     use CauseKind::{NotServing, Timeout};
-    assert_eq!(decision_after_streaming(Timeout, 100, |_| Some(0)), "hold:already_run");
-    assert_eq!(decision_after_streaming(Timeout, 10, |second| Some(second * 9 / 10)), "hold:lag_above_rpo");
-    assert_eq!(decision_after_streaming(Timeout, 10, |_| None), "hold:lag_above_rpo", "MySQL and Redis");
-    assert_eq!(decision_after_streaming(NotServing, 1, |_| None), "hold:already_run", "only pings");
+    let behind = |second: u64| std::time::Duration::from_secs(second * 9 / 10);
+    let keeps_up = |_, facts: &mut ProbeFacts| facts.missing = Some(Lag::default());
+    let lags = |second, facts: &mut ProbeFacts| facts.missing = Some(Lag { time: behind(second), bytes: None });
+    let hears_late = |second, facts: &mut ProbeFacts| {
+        (facts.missing, facts.message_delay) = (Some(Lag::default()), Some(behind(second)));
+    };
+    for is_synchronous in [false, true] {
+        assert_eq!(decision_after_streaming(Timeout, is_synchronous, keeps_up), "hold:already_run");
+        assert_eq!(decision_after_streaming(Timeout, is_synchronous, lags), "hold:lag_above_rpo");
+        assert_eq!(decision_after_streaming(Timeout, is_synchronous, hears_late), "hold:lag_above_rpo");
+        assert_eq!(decision_after_streaming(Timeout, is_synchronous, |_, _| ()), "hold:lag_above_rpo", "MySQL");
+    }
+    assert_eq!(decision_after_streaming(NotServing, false, |_, _| ()), "hold:already_run", "the pings of Redis");
 }
 
 /// The link is so slow that the standby never reaches the primary's last known position.

@@ -8,6 +8,7 @@ use tokio_postgres::{Client, SimpleQueryRow};
 
 use super::errors::{Phase, classify_error};
 use super::queries::{first_row, optional_value};
+use super::transit::TransitMeter;
 use crate::postgres::replication::facts::primary::Extras;
 use crate::postgres::replication::facts::standby::Previously;
 use crate::postgres::replication::facts::{ROLE_QUERY, parse_role, primary, standby};
@@ -33,6 +34,7 @@ pub(super) struct ReplicationReader {
     name: Mutex<Option<(String, String)>>,
     previously: Mutex<Previously>,
     replay: Mutex<ReplayMeter>,
+    transit: Mutex<TransitMeter>,
 }
 
 impl ReplicationReader {
@@ -44,6 +46,7 @@ impl ReplicationReader {
             name: Mutex::default(),
             previously: Mutex::default(),
             replay: Mutex::default(),
+            transit: Mutex::default(),
         }
     }
 
@@ -94,6 +97,11 @@ impl ReplicationReader {
         }
         *lock(&self.previously) =
             if facts.has(Symptom::ReplicationBroken) { Previously::Broken } else { Previously::NothingWrong };
+        // Until its first message, a receiver reports the time of its own start for both ends.
+        let transit = column(row, "transit").and_then(|text| text.parse().ok()).filter(|transit| *transit != 0.0);
+        if let Some((source, transit)) = facts.source.as_deref().zip(transit) {
+            facts.message_delay = lock(&self.transit).record(source, transit);
+        }
         // A promotion ignores a delay that is intended.
         if column(row, "apply_delay").is_none_or(|delay| delay == "0") {
             facts.replay_time = self.replay_time(client, &facts).await?;

@@ -38,6 +38,7 @@ pub(crate) fn query() -> String {
         "SELECT {}, pid, status, latest_end_lsn, received_tli, slot_name, sender_host, sender_port, \
          concat_ws(' ', pid, receive_start_lsn, received_tli, length(conninfo)) AS receiver, \
          date_part('epoch', last_msg_receipt_time) AS last_message, date_part('epoch', clock_timestamp()) AS now, \
+         date_part('epoch', last_msg_receipt_time - last_msg_send_time) AS transit, \
          date_part('epoch', coalesce(pg_last_xact_replay_timestamp(), (pg_control_checkpoint()).checkpoint_time)) \
            AS has_all_until, \
          date_part('epoch', current_setting('wal_receiver_timeout')::interval) AS timeout, \
