@@ -193,6 +193,10 @@ impl fmt::Display for Caveat {
 #[derive(Clone, Debug)]
 pub(crate) enum Cost {
     Nothing,
+    /// Clients are on their way to the holders, and a person may run the command minutes later.
+    NothingYet {
+        holders: Vec<RegionName>,
+    },
     UpTo {
         holders: Vec<RegionName>,
         span: Duration,
@@ -211,6 +215,13 @@ impl fmt::Display for Cost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (holders, amount) = match self {
             Self::Nothing => return f.write_str("which loses nothing"),
+            Self::NothingYet { holders } => {
+                return write!(
+                    f,
+                    "which loses nothing yet, but all that clients write to {} from now on",
+                    join(holders, " or ")
+                );
+            }
             Self::UpTo { holders, span } => (holders, amount(Some(*span))),
             Self::Unknown { holders } => (holders, amount(None)),
             Self::ByDatabase { holders, spans } => {

@@ -383,7 +383,31 @@ fn offer_of(
         _ => failover(inputs, now, assessment, region),
     };
     let (service, name) = (assessment.service().clone(), assessment.name(region).clone());
-    Offer { service, region: name, goal, caveat, cost: cost_of(inputs, now, assessment, region), remedy }
+    let holders = regions_taking_clients(inputs, now, assessment, region);
+    let cost = match cost_of(inputs, now, assessment, region) {
+        Cost::Nothing if !holders.is_empty() => Cost::NothingYet { holders },
+        cost => cost,
+    };
+    Offer { service, region: name, goal, caveat, cost, remedy }
+}
+
+/// Returns the regions, other than the active and the chosen one, to whose databases clients write or soon will.
+fn regions_taking_clients(
+    inputs: Inputs<'_>,
+    now: Now,
+    assessment: &Assessment<'_>,
+    chosen: RegionId,
+) -> Vec<RegionName> {
+    let member = &assessment.member;
+    let is_routed_to =
+        |id| member.current_move().is_some_and(|current| (current.to, current.stage) == (id, MoveStage::Routed));
+    let takes_clients = |id: &RegionId| {
+        member[*id].database == Database::Writable
+            && (member.has_clients(*id)
+                || is_routed_to(*id)
+                || may_be_cached_at_target(inputs, now, assessment.direction(*id)))
+    };
+    member.others().filter(|id| *id != chosen).filter(takes_clients).map(|id| assessment.name(id).clone()).collect()
 }
 
 /// Returns another member's offer of the same region, if that one has lost a database there.
@@ -445,18 +469,9 @@ fn allowance(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, region: 
         _ => OPEN_ALLOWANCE,
     };
     // The writes of any region but the active one are given up only on a person's word, and may still grow.
-    let is_routed_to =
-        |id| member.current_move().is_some_and(|current| (current.to, current.stage) == (id, MoveStage::Routed));
-    let is_taken = |id: RegionId| {
-        id != region
-            && member[id].database == Database::Writable
-            && (member.has_clients(id)
-                || is_routed_to(id)
-                || may_be_cached_at_target(inputs, now, assessment.direction(id)))
-    };
     let elsewhere = member.others().map(|id| assessment.amount_only_in(id, region)).max().unwrap_or(Amount::None);
     if elsewhere != Amount::None
-        || member.others().any(is_taken)
+        || !regions_taking_clients(inputs, now, assessment, region).is_empty()
         || assessment.decision.choice(region).obstacle == Some(Obstacle::PartMissing)
     {
         return Some(open_ended(assessment.loss(region)));

@@ -47,19 +47,20 @@ pub(crate) fn fail_over(
         return Err(Refusal::new(WrongHandler::Failover));
     };
     let (settings, inputs) = (cx.settings, cx.inputs());
+    let of_unit = |service, region| direction_of_unit(settings, inputs, now, service, region, *allow_data_loss);
     let scenario = match require_failover_target(settings, inputs, name)? {
-        FailoverTarget::Scenario(scenario) => Direction::named(settings, inputs, &scenario.name)
-            .and_then(|own| {
-                leading_direction(settings, inputs, own)
-                    .or_else(|| direction_of_unit(settings, inputs, now, own.service(), &own.pair.to))
-            })
-            .map_or(scenario, |lead| lead.scenario),
-        FailoverTarget::ActiveRegion(own) => {
-            match direction_of_unit(settings, inputs, now, own.service(), &own.pair.from) {
-                Some(back) if allow_data_loss.is_some() => back.scenario,
-                _ => return reinstate(cx, now, by, own, *allow_data_loss, command),
-            }
+        FailoverTarget::Scenario(scenario) => match Direction::named(settings, inputs, &scenario.name) {
+            Some(own) if let Some(lead) = leading_direction(settings, inputs, own) => lead.scenario,
+            Some(own) => of_unit(own.service(), &own.pair.to)?.unwrap_or(own).scenario,
+            None => scenario,
+        },
+        FailoverTarget::ActiveRegion(own) if allow_data_loss.is_none() => {
+            return reinstate(cx, now, by, own, None, command);
         }
+        FailoverTarget::ActiveRegion(own) => match of_unit(own.service(), &own.pair.from)? {
+            Some(back) => back.scenario,
+            None => return reinstate(cx, now, by, own, *allow_data_loss, command),
+        },
     };
     // A pause is the better reason.
     if is_signal(by.identity()) && cx.journal.ledger().paused.is_none() {

@@ -56,6 +56,7 @@ fn every_advice() {
     ];
     let costs = [
         Cost::Nothing,
+        Cost::NothingYet { holders: vec!["west".into()] },
         Cost::UpTo { holders: vec!["east".into()], span: MINUTES },
         Cost::Unknown { holders: vec!["east".into(), "north".into()] },
         Cost::ByDatabase {

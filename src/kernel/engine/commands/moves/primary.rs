@@ -296,16 +296,26 @@ pub(crate) fn leading_direction<'a>(
 
 /// If the service is late for a move of its unit, returns the direction along which a member that has arrived goes on to
 /// `region`. The unit moves from there, and an order for that member takes the late ones along once it has passed all checks.
+///
+/// The order must accept what the service's own pages state. For the other member, the same loss may be unknown, and any
+/// allowance would do.
 pub(crate) fn direction_of_unit<'a>(
     settings: &'a Settings,
     inputs: Inputs<'_>,
     now: Now,
     service: &ServiceName,
     region: &RegionName,
-) -> Option<Direction<'a>> {
+    allowed_loss: Option<HumanDuration>,
+) -> Result<Option<Direction<'a>>, Refusal> {
     let arrived =
-        active_directions(settings, inputs, service).into_iter().find_map(|own| arrived_member(inputs, now, own))?;
-    active_directions(settings, inputs, &arrived).into_iter().find(|next| next.pair.to == *region)
+        active_directions(settings, inputs, service).into_iter().find_map(|own| arrived_member(inputs, now, own));
+    let mut onward = arrived.into_iter().flat_map(|member| active_directions(settings, inputs, &member));
+    let Some(direction) = onward.find(|next| next.pair.to == *region) else { return Ok(None) };
+    let own = require_assessment(settings, inputs, now, service)?;
+    if let Some(chosen) = own.member.all().find(|id| own.name(*id) == region) {
+        require_accepted_loss(inputs, now, &own, chosen, allowed_loss)?;
+    }
+    Ok(Some(direction))
 }
 
 /// Lets an order take along the members that are still on their way to the region which it leaves.
