@@ -253,6 +253,7 @@ impl From<Facts> for ProbeFacts {
             missing: view.missing,
             to_replay: view.to_replay,
             message_delay: None,
+            synchronous_for: None,
             replay_time: None,
             instance: None,
             announcement: None,

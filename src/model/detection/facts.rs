@@ -73,6 +73,8 @@ pub struct ProbeFacts {
     /// each other.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub waits_for: Vec<Follower>,
+    /// Primary only: the time after which its commits may stop waiting for them, if they have a timeout (MySQL).
+    pub synchronous_for: Option<Duration>,
     /// Replica only: the identity under which it replicates from its source.
     pub follower: Option<Follower>,
     /// For a replica, the address of its source. For a `route` probe, the targets that a record has instead of its own.

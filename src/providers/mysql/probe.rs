@@ -352,6 +352,7 @@ impl Tracker {
             && !has_fallen_back
             && !(is_first && is_waiting)
             && patience > waited + interval * 2 + timeout;
+        facts.synchronous_for = is_on.then(|| patience.saturating_sub(waited));
         let replicas = state.status.number("rpl_semi_sync_source_clients");
         if is_on && replicas == 0 {
             // Commits hang, so the replica that they last waited for still has all of them.
@@ -439,6 +440,9 @@ mod tests {
             let state = mysql(None, "", variables, &status.join(" "));
             let facts = tracker.record(&state, start + Duration::from_secs(second), TIMEOUT);
             assert_eq!(facts.synchronous, Some(expected), "at {second} s");
+            if second == 7 {
+                assert_eq!(facts.synchronous_for, Some(Duration::from_secs(4)), "a commit has waited since 1 s");
+            }
         }
     }
 

@@ -25,6 +25,9 @@ fn down(cause: CauseKind, facts: ProbeFacts) -> ProbeObservation {
     ProbeObservation::Down { cause: Cause::new(cause, ""), facts: Some(Box::new(facts)) }
 }
 
+/// Hours, as docs/data-loss.md advises.
+const SEMI_SYNC_TIMEOUT: Duration = Duration::from_hours(10);
+
 impl World<'_> {
     /// Returns the result and the duration of a daemon's attempt. The other vantages probe together with the leader.
     pub(in crate::simulation) fn attempt(
@@ -264,6 +267,7 @@ fn primary_facts(server: &Server) -> ProbeFacts {
         read_only: Some(server.access != Access::Writable),
         promoted_at: server.promoted_at,
         synchronous: Some(!server.waits_for.is_empty()),
+        synchronous_for: (server.software == Software::Mysql).then_some(SEMI_SYNC_TIMEOUT),
         waits_for: server.waits_for.iter().copied().map(follower).collect(),
         ..ProbeFacts::default()
     };

@@ -118,7 +118,7 @@ impl Monitor {
         same_cluster(primary, standby)
             && primary.waited_for(standby, from)
             && !ran_ahead
-            && !unseen::may_have_fallen_behind(self, pair, now)
+            && !unseen::may_have_turned_asynchronous(self, pair, now)
     }
 
     /// Returns the standby's lag and the time at which it was measured. Writes acknowledged since then would also be

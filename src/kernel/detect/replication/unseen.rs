@@ -16,6 +16,9 @@ use crate::model::{Health, MonoTime, ReplicationPair};
 /// an idle Redis sends a ping every 10 s.
 const MAX_SILENCE: Duration = Duration::from_secs(15);
 
+/// The lag that a synchronous standby may report while the commits that it has yet to flush wait for it.
+const MAX_SYNCHRONOUS_LAG: Duration = Duration::from_secs(1);
+
 /// Returns how much log the pair's standby has beyond the last known position of a primary that is down.
 pub(crate) fn received(monitor: &Monitor, pair: &ReplicationPair, now: MonoTime) -> Option<u64> {
     beyond(monitor.detector_at(down_primary(monitor, pair, now)?), monitor.detector(&pair.standby)?)
@@ -62,14 +65,17 @@ pub(super) fn is_loss_growing(monitor: &Monitor, pair: &ReplicationPair, now: Mo
     late_delivery(monitor, pair, now).is_some_and(|last| last.missing.is_none() && now.since(last.by) <= MAX_SILENCE)
 }
 
-/// True if the primary has gone on out of reach, and nothing shows that the standby has kept up. Its commits may have stopped
-/// waiting for that standby since, as those of MySQL do after a timeout.
-pub(super) fn may_have_fallen_behind(monitor: &Monitor, pair: &ReplicationPair, now: MonoTime) -> bool {
-    let is_unwatched = monitor.detector(&pair.standby).is_some_and(has_advanced_unwatched);
-    match late_delivery(monitor, pair, now) {
-        Some(last) => is_unwatched || last.missing != Some(Duration::ZERO),
-        None => fed_unwatched_until(monitor, pair, now).is_some(),
-    }
+/// True if a primary has gone on out of reach, and its commits may have stopped waiting for the standby since.
+pub(super) fn may_have_turned_asynchronous(monitor: &Monitor, pair: &ReplicationPair, now: MonoTime) -> bool {
+    let late = late_delivery(monitor, pair, now);
+    let Some(fed_until) = late.map(|last| last.by).or_else(|| fed_unwatched_until(monitor, pair, now)) else {
+        return false;
+    };
+    let has_kept_up = late.is_some_and(|last| last.missing.is_some_and(|missing| missing <= MAX_SYNCHRONOUS_LAG))
+        && !monitor.detector(&pair.standby).is_some_and(has_advanced_unwatched);
+    let waits_until = |primary: &Detector| Some(primary.facts_at? + primary.facts.as_ref()?.synchronous_for?);
+    let waits_until = pair.primary.as_ref().and_then(|primary| monitor.detector(primary)).and_then(waits_until);
+    !has_kept_up && waits_until.is_none_or(|until| until < fed_until)
 }
 
 /// Returns the last time that the standby has received something, if the primary was out of reach by then.

@@ -287,14 +287,25 @@ fn primary_that_alone_has_refused_connections_stays_stopped_when_it_vanishes() {
     assert_eq!(harness.decision(), "hold:already_run");
 }
 
+#[derive(Clone, Copy, PartialEq)]
+enum Commits {
+    Asynchronous,
+    Synchronous,
+    WaitForSeconds(u64),
+}
+
 /// The primary's probe fails with this cause for 90 s, while its standby streams and adds `report` to its facts. Then the
 /// primary is lost.
-fn decision_after_streaming(cause: CauseKind, is_synchronous: bool, report: impl Fn(u64, &mut ProbeFacts)) -> String {
+fn decision_after_streaming(cause: CauseKind, commits: Commits, report: impl Fn(u64, &mut ProbeFacts)) -> String {
     let mut harness = Harness::settled(settings());
-    let waits_for: Vec<_> = standby_facts(0).follower.into_iter().filter(|_| is_synchronous).collect();
+    let is_synchronous = commits != Commits::Asynchronous;
     let primary = |second| ProbeFacts {
         synchronous: Some(is_synchronous),
-        waits_for: waits_for.clone(),
+        waits_for: standby_facts(0).follower.into_iter().filter(|_| is_synchronous).collect(),
+        synchronous_for: match commits {
+            Commits::WaitForSeconds(timeout) => Some(std::time::Duration::from_secs(timeout)),
+            Commits::Asynchronous | Commits::Synchronous => None,
+        },
         ..primary_facts(second)
     };
     feed_facts(&mut harness, 1..10, primary, standby_facts);
@@ -320,13 +331,18 @@ fn stream_from_an_unreachable_primary_is_trusted_only_if_the_standby_reports_tha
     let hears_late = |second, facts: &mut ProbeFacts| {
         (facts.missing, facts.message_delay) = (Some(Lag::default()), Some(behind(second)));
     };
-    for is_synchronous in [false, true] {
-        assert_eq!(decision_after_streaming(Timeout, is_synchronous, keeps_up), "hold:already_run");
-        assert_eq!(decision_after_streaming(Timeout, is_synchronous, lags), "hold:lag_above_rpo");
-        assert_eq!(decision_after_streaming(Timeout, is_synchronous, hears_late), "hold:lag_above_rpo");
-        assert_eq!(decision_after_streaming(Timeout, is_synchronous, |_, _| ()), "hold:lag_above_rpo", "MySQL");
+    for commits in [Commits::Asynchronous, Commits::Synchronous, Commits::WaitForSeconds(10)] {
+        assert_eq!(decision_after_streaming(Timeout, commits, keeps_up), "hold:already_run");
+        assert_eq!(decision_after_streaming(Timeout, commits, lags), "hold:lag_above_rpo");
+        assert_eq!(decision_after_streaming(Timeout, commits, hears_late), "hold:lag_above_rpo");
+        assert_eq!(decision_after_streaming(Timeout, commits, |_, _| ()), "hold:lag_above_rpo", "MySQL");
     }
-    assert_eq!(decision_after_streaming(NotServing, false, |_, _| ()), "hold:already_run", "the pings of Redis");
+    assert_eq!(decision_after_streaming(Timeout, Commits::WaitForSeconds(3_600), |_, _| ()), "hold:already_run");
+    assert_eq!(
+        decision_after_streaming(NotServing, Commits::Asynchronous, |_, _| ()),
+        "hold:already_run",
+        "the pings of Redis"
+    );
 }
 
 /// The link is so slow that the standby never reaches the primary's last known position.

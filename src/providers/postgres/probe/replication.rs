@@ -100,7 +100,7 @@ impl ReplicationReader {
         // Until its first message, a receiver reports the time of its own start for both ends.
         let transit = column(row, "transit").and_then(|text| text.parse().ok()).filter(|transit| *transit != 0.0);
         if let Some((source, transit)) = facts.source.as_deref().zip(transit) {
-            facts.message_delay = lock(&self.transit).record(source, transit);
+            facts.message_delay = lock(&self.transit).record(Instant::now(), source, transit);
         }
         // A promotion ignores a delay that is intended.
         if column(row, "apply_delay").is_none_or(|delay| delay == "0") {
