@@ -493,9 +493,11 @@ fn allowance(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, region: 
             Some(allowance_for(with_growth(predicted.get())))
         }
         Some(Hold::LagAboveRpo { predicted, .. }) => Some(allowance_for(predicted.get())),
-        Some(_) => Some(open_ended(
-            allowance_for_gap(inputs.monitor, scenario, now.mono).map_or(Amount::Unknown, Amount::UpTo),
-        )),
+        Some(_) => {
+            let stated = Some(assessment.amount_only_in(ACTIVE, region)).filter(|amount| *amount != Amount::Unknown);
+            let gap = allowance_for_gap(inputs.monitor, scenario, now.mono).map(Amount::UpTo);
+            Some(open_ended(stated.max(gap).unwrap_or(Amount::Unknown)))
+        }
         // A detached copy falls further behind with every write.
         None if takes_writes && member[region].replication == Replication::None => Some(open_ended(Amount::Unknown)),
         None => loss_near_rpo(inputs, now, scenario).map(|loss| allowance_for(with_growth(loss.get()))),

@@ -15,7 +15,7 @@ use crate::decide::placement::offers::is_stay_contested;
 use crate::decide::placement::prepare::reinstate::Reinstatement;
 use crate::decide::placement::prepare::unit_return::departing_members;
 use crate::decide::placement::service_state::{
-    ACTIVE, Data, Database, MoveKind, MoveProgress, MoveStage, RegionId, Traffic,
+    ACTIVE, Data, Database, MoveKind, MoveProgress, MoveStage, RegionId, Succession, Traffic,
 };
 use crate::decide::regions::enlist::{enlist_again, enlist_services, move_left_by_abort};
 use crate::decide::regions::stored::{Direction, active_directions, store_abandoned};
@@ -28,7 +28,8 @@ use crate::journal::state::run::RunLedger;
 use crate::journal::writer::require_recorded;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{
-    AbortCause, Arguments, EffectKind, HumanDuration, Now, ProbeName, Purpose, RegionName, RunId, ServiceName, Settings,
+    AbortCause, Arguments, EffectKind, HumanDuration, LossShown, Now, ProbeName, Purpose, RegionName, RunId,
+    ServiceName, Settings,
 };
 use crate::plan::edit::bind_plan;
 use crate::plan::parts::Process;
@@ -169,8 +170,10 @@ fn choose_run(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Opti
     }
 }
 
-/// Refuses to leave the writes of a region other than the active one behind, unless the operator has accepted that. The
-/// run's own guard looks after those of the active region.
+/// Refuses to leave more writes behind than the operator has accepted.
+///
+/// The run's own guard looks after those of the active region. But it cannot measure a former primary, and so takes any allowance,
+/// whereas the pages have stated a bound: the time since the move.
 fn require_accepted_loss(
     inputs: Inputs<'_>,
     now: Now,
@@ -178,8 +181,13 @@ fn require_accepted_loss(
     chosen: RegionId,
     allowed_loss: Option<HumanDuration>,
 ) -> Result<(), Refusal> {
-    let is_unaccepted = |holder: &RegionId| !assessment.amount_only_in(*holder, chosen).is_accepted(allowed_loss);
-    let Some(holder) = assessment.member.others().find(is_unaccepted) else { return Ok(()) };
+    let member = &assessment.member;
+    let exceeds = |allowed, holder| !assessment.amount_only_in(holder, chosen).is_accepted(allowed);
+    let lacks_more_since_move = member[chosen].succession != Succession::Current
+        && allowed_loss.is_some()
+        && exceeds(allowed_loss.max(assessment.direction(chosen).scenario.rpo), ACTIVE);
+    let holder = member.others().find(|other| exceeds(allowed_loss, *other));
+    let Some(holder) = holder.or(lacks_more_since_move.then_some(ACTIVE)) else { return Ok(()) };
     let loss = match assessment.amount_only_in(holder, chosen) {
         Amount::UpTo(span) => Some(span),
         Amount::None | Amount::Unknown => None,
@@ -297,8 +305,7 @@ pub(crate) fn leading_direction<'a>(
 /// If the service is late for a move of its unit, returns the direction along which a member that has arrived goes on to
 /// `region`. The unit moves from there, and an order for that member takes the late ones along once it has passed all checks.
 ///
-/// The order must accept what the service's own pages state. For the other member, the same loss may be unknown, and any
-/// allowance would do.
+/// If that member's loss is unknown, the order must accept what the service's own pages state.
 pub(crate) fn direction_of_unit<'a>(
     settings: &'a Settings,
     inputs: Inputs<'_>,
@@ -312,7 +319,9 @@ pub(crate) fn direction_of_unit<'a>(
     let mut onward = arrived.into_iter().flat_map(|member| active_directions(settings, inputs, &member));
     let Some(direction) = onward.find(|next| next.pair.to == *region) else { return Ok(None) };
     let own = require_assessment(settings, inputs, now, service)?;
-    if let Some(chosen) = own.member.all().find(|id| own.name(*id) == region) {
+    if inputs.monitor.loss_shown(direction.scenario, now.mono) == LossShown::Unknown
+        && let Some(chosen) = own.member.all().find(|id| own.name(*id) == region)
+    {
         require_accepted_loss(inputs, now, &own, chosen, allowed_loss)?;
     }
     Ok(Some(direction))
