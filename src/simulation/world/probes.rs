@@ -16,6 +16,8 @@ pub(in crate::simulation) const MARK_TTL: Duration = Duration::from_secs(10);
 const MULTI_AZ_FAILOVER: Duration = Duration::from_secs(180);
 /// The age of the oldest commit on a full disk.
 const HANGING_COMMIT: Duration = Duration::from_secs(5);
+/// Hours, as docs/data-loss.md advises.
+const SEMI_SYNC_TIMEOUT: Duration = Duration::from_hours(10);
 
 fn up(facts: ProbeFacts) -> ProbeObservation {
     ProbeObservation::Up { latency: LATENCY, facts: Some(Box::new(facts)), degraded: None }
@@ -24,9 +26,6 @@ fn up(facts: ProbeFacts) -> ProbeObservation {
 fn down(cause: CauseKind, facts: ProbeFacts) -> ProbeObservation {
     ProbeObservation::Down { cause: Cause::new(cause, ""), facts: Some(Box::new(facts)) }
 }
-
-/// Hours, as docs/data-loss.md advises.
-const SEMI_SYNC_TIMEOUT: Duration = Duration::from_hours(10);
 
 impl World<'_> {
     /// Returns the result and the duration of a daemon's attempt. The other vantages probe together with the leader.
